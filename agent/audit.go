@@ -47,8 +47,6 @@ func auditFields(request any) []any {
 		return []any{"guest", req.GetIdentity().GetGuest(), "storage", req.GetStorage()}
 	case *agentv1.CopyFilesRequest:
 		return []any{"guest", req.GetWant().GetIdentity().GetGuest(), "archive", req.GetFiles().GetArchive()}
-	case *agentv1.ProtectArchiveRequest:
-		return []any{"archive", req.GetArchive(), "protected", req.GetProtected()}
 	case *agentv1.PutSnapshotRequest:
 		return []any{"snapshot", req.GetSnapshot().GetName()}
 	case *agentv1.DeleteSnapshotRequest:

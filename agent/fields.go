@@ -138,12 +138,11 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.RestoreTarget.path":   line,
 	"homelab.v1.RestoreTarget.source": line,
 
-	"homelab.agent.v1.ProtectArchiveRequest.archive": address,
-	"homelab.v1.VmRestore.archive":                   address,
-	"homelab.v1.VmRestore.mark":                      line, // it is only compared
-	"homelab.v1.VmRestore.host_access":               line, // it is only compared
-	"homelab.v1.FileRestore.archive":                 address,
-	"homelab.v1.RestoreTarget.earlier_archive":       line, // it is only displayed
+	"homelab.v1.VmRestore.archive":             address,
+	"homelab.v1.VmRestore.mark":                line, // it is only compared
+	"homelab.v1.VmRestore.host_access":         line, // it is only compared
+	"homelab.v1.FileRestore.archive":           address,
+	"homelab.v1.RestoreTarget.earlier_archive": line, // it is only displayed
 
 	"homelab.agent.v1.BackupStart.volid":           line, // it is only compared
 	"homelab.agent.v1.SavedPath.path":              line, // it is only compared
@@ -158,6 +157,14 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.BackupJob.mount_point":                   line,
 	"homelab.agent.v1.BackUpGuestRequest.notes_template": line,
 
+	"homelab.agent.v1.CountFilesRequest.folders":             text, // it is only compared
+	"homelab.agent.v1.PruneFileListsRequest.listed_storages": line, // it is only compared
+	"homelab.v1.FileLoss.name":                               text, // the agent does not use it
+	"homelab.v1.FileLoss.folder":                             text, // the agent does not use it
+
+	"homelab.v1.ArchiveChange.words": address,
+	"homelab.v1.ArchiveChange.tag":   address,
+	"homelab.v1.JudgedArchive.words": line, // it is only compared
 	"homelab.v1.JudgedArchive.volid": address,
 	"homelab.v1.JudgedArchive.mark":  line, // it is only compared
 	"homelab.v1.JudgedArchive.notes": text, // it is only compared

@@ -289,8 +289,8 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.PruneFileLists(t.Context(), m.(*agentv1.PruneFileListsRequest))
 			return err
 		},
-		"ProtectArchive": func(m proto.Message) error {
-			_, err := w.svc.ProtectArchive(t.Context(), m.(*agentv1.ProtectArchiveRequest))
+		"CountFiles": func(m proto.Message) error {
+			_, err := w.svc.CountFiles(t.Context(), m.(*agentv1.CountFilesRequest))
 			return err
 		},
 		"GetBackup": func(m proto.Message) error { return w.svc.GetBackup(m.(*agentv1.GetBackupRequest), nil) },

@@ -79,12 +79,7 @@ func TestLostVMIsRestoredOnceAndItsArchiveProtected(t *testing.T) {
 	expect.Contains(t, restored, l.guest(1).GetIdentity().GetUuid(), "onboot: 0")
 	expect.NoError(t, "second restore", l.restoreVM())
 	expect.Equal(t, "configuration", l.config(), restored)
-
-	for _, protected := range []bool{true, false} {
-		_, err := l.agents[0].ProtectArchive(t.Context(), &agentv1.ProtectArchiveRequest{Archive: l.restore.GetArchive(), Protected: protected})
-		expect.NoError(t, "ProtectArchive", err)
-		expect.Equal(t, "protected", l.newestArchive().GetProtected(), protected)
-	}
+	expect.Absent(t, restored, l.newestArchive().GetVmgenid())
 }
 
 func TestKilledRestoreLeavesNothingButACompleteVM(t *testing.T) {

@@ -86,7 +86,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	}
 	s.backups = backup.Folder(filepath.Join(cfg.State, "backups"))
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
-	s.fileLists = &filelist.Lists{Dir: filepath.Join(cfg.State, "file-lists"), Host: s.host, Run: s.runOverSSH, Now: s.now, Log: log}
+	s.fileLists = &filelist.Lists{Dir: filepath.Join(cfg.State, "file-lists"), Host: s.host, Run: s.runOverSSH, Locate: s.locateArchiveFile, Now: s.now, Log: log}
 	s.evidence = &evidence.Collector{Host: s.host, Guests: s.guests}
 	s.updater = osupdate.New(s.name, s.host, s.guests, s.now)
 	s.cluster = &cluster.Steps{

@@ -115,7 +115,9 @@ type archiveDoc struct {
 	Archive      string  `json:"archive"`
 	At           *string `json:"at"`
 	DeletedClaim bool    `json:"deletedClaim"`
-	Test         string  `json:"test,omitempty"` // passed or failed
+	Test         string  `json:"test,omitempty"`    // passed or failed
+	KeptFor      string  `json:"keptFor,omitempty"` // retention, test, loss, manual or owner
+	Manual       bool    `json:"manual"`
 }
 
 // printBackupsOf lists the backups of the volume that has a target.
@@ -145,20 +147,26 @@ func printBackupsOf(env *command.Env, resp *controllerv1.StatusResponse, target 
 		remark := ""
 		if b.deleted {
 			remark = "of the deleted claim"
+		} else if b.GetManual() {
+			remark = "of backup create"
+		}
+		keptFor := ""
+		if b.GetKeptFor() != homelabv1.KeptFor_KEPT_FOR_UNSPECIFIED {
+			keptFor = human.Word(b.GetKeptFor(), "KEPT_FOR_")
 		}
 		test := ""
 		if b.outcome != homelabv1.TestOutcome_TEST_OUTCOME_UNSPECIFIED {
 			test = human.Word(b.outcome, "TEST_OUTCOME_")
 		}
-		docs = append(docs, archiveDoc{b.GetVolid(), terminal.TimestampOrNull(b.GetAt()), b.deleted, test})
-		rows = append(rows, terminal.PlainRow(words.BackupTime(b.GetAt().AsTime(), env.Now()), b.GetVolid(), cmp.Or(test, "-"), remark))
+		docs = append(docs, archiveDoc{b.GetVolid(), terminal.TimestampOrNull(b.GetAt()), b.deleted, test, keptFor, b.GetManual()})
+		rows = append(rows, terminal.PlainRow(words.BackupTime(b.GetAt().AsTime(), env.Now()), b.GetVolid(), cmp.Or(test, "-"), cmp.Or(keptFor, "-"), remark))
 	}
 	return env.Print(docs, func() {
 		if len(rows) == 0 {
 			env.Println("No backup has " + target + ".")
 			return
 		}
-		env.PrintTable([]string{"TIME", "ARCHIVE", "TESTED", ""}, rows)
+		env.PrintTable([]string{"TIME", "ARCHIVE", "TESTED", "KEPT FOR", ""}, rows)
 		env.Println("\nTo see their files: " + env.CommandLine(remediation.ListBackups, target+"/"))
 	})
 }

@@ -61,9 +61,8 @@ func volumesTestCommand(env *command.Env) *cobra.Command {
 checks each SQLite database. No live file changes, and nothing restarts.
 
 A volume fails if a database is damaged or emptied, or if it has lost all its files, or
-more than half and at least 20. The newest backup that has passed is protected from
-pruning until another one passes. After --accept VOLUME, later tests compare that volume
-with the accepted number of files.
+more than half and at least 20. The newest backup that has passed is held until another
+one passes. After --accept VOLUME, only a loss of half of what is left counts.
 
 Exit code 0 if all volumes have passed, and 3 if one has failed or was not tested.`,
 		Example: "  hlctl volumes test\n  hlctl volumes test --accept worker",
@@ -74,7 +73,7 @@ Exit code 0 if all volumes have passed, and 3 if one has failed or was not teste
 	}
 
 	addRunFlags(cmd, &o)
-	cmd.Flags().BoolVar(&op.Accept, "accept", false, "accept what has failed the last test as the new state, and test again")
+	cmd.Flags().BoolVar(&op.Accept, "accept", false, "accept a loss of files, or what has failed the last test, as the new state")
 	return cmd
 }
 

@@ -3,11 +3,17 @@ package cli
 import (
 	"context"
 	"errors"
+	"path"
 	"slices"
 
+	"github.com/homeiac/homelab/cli/client"
 	"github.com/homeiac/homelab/cli/command"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // guestBackupDoc is the result of a guest's backup in JSON. Failed is empty after a success.
@@ -33,7 +39,39 @@ func backUpGuests(ctx context.Context, env *command.Env, named []string) ([]gues
 	if err == nil && results.isRefused {
 		err = errors.New("the guests were not backed up")
 	}
+	if err == nil && env.Format == "table" {
+		showWaysBack(ctx, env, results.docs)
+	}
 	return results.docs, err
+}
+
+// showWaysBack prints the command that takes each volume back to its new archive. Nothing depends on this advice, so it ignores errors.
+func showWaysBack(ctx context.Context, env *command.Env, guests []guestBackupDoc) {
+	c, err := env.Connect(ctx)
+	if err != nil {
+		return
+	}
+	status, _ := client.Ask(ctx, c.Status, &controllerv1.StatusRequest{ListArchives: true})
+
+	var data []*homelabv1.VolumeStatus
+	for _, s := range problem.Specs(status) {
+		data = append(data, words.AllData(s)...)
+	}
+	for _, g := range guests {
+		volumes := xslices.Filter(data, func(v *homelabv1.VolumeStatus) bool {
+			return g.Failed == "" && v.GetGuest() == g.Name && len(v.GetArchives()) > 0 && v.GetArchives()[0].GetManual()
+		})
+		if len(volumes) == 0 {
+			continue
+		}
+
+		target := words.TargetOf(volumes[0])
+		if len(volumes) > 1 {
+			target = "VOLUME"
+		}
+		goBack := env.CommandLine(remediation.RestoreFiles, target, "--from", path.Base(volumes[0].GetArchives()[0].GetVolid()))
+		env.Println("\nTo go back to this backup of " + g.Name + ": " + goBack)
+	}
 }
 
 // guestBackups collects the results from the responses of the runs.

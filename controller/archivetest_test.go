@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"errors"
 	"path"
 	"regexp"
 	"slices"
@@ -16,21 +15,29 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/rpc"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func (a sweptAgent) ProtectArchive(_ context.Context, req *agentv1.ProtectArchiveRequest) (_ *agentv1.ProtectArchiveResponse, err error) {
-	a.f.withLock(func() {
-		if err = a.swept.files.protectionFails; err != nil {
+func (sweptAgent) CountFiles(_ context.Context, req *agentv1.CountFilesRequest) (*agentv1.CountFilesResponse, error) {
+	return &agentv1.CountFilesResponse{Backups: slices.Repeat([]*agentv1.BackupTotals{{}}, len(req.GetBackups()))}, nil
+}
+
+// changeArchives carries out the changes of a pruning.
+func (f *sweptFleet) changeArchives(pruning *homelabv1.ArchivePruning) (err error) {
+	f.withLock(func() {
+		if err = f.files.notesFail; err != nil {
 			return
 		}
-		for _, archive := range a.swept.files.archives {
-			if archive.GetVolid() == req.GetArchive() {
-				archive.Protected = req.GetProtected()
+		for _, c := range pruning.GetChanges() {
+			if i := slices.IndexFunc(f.files.archives, func(a *homelabv1.Archive) bool { return a.GetVolid() == c.GetArchive().GetVolid() }); i >= 0 {
+				f.files.archives[i].Words = c.GetWords()
+				f.files.archives[i].Protected = c.GetProtected()
 			}
 		}
 	})
-	return &agentv1.ProtectArchiveResponse{}, err
+	return err
 }
 
 func (f *sweptFleet) answerTest(req *agentv1.CopyFilesRequest) *agentv1.CopyFilesResponse {
@@ -62,18 +69,20 @@ func (f *sweptFleet) mustExit(want int, line string) string {
 	return strings.Join(strings.Fields(out), " ")
 }
 
-func (s *sweptFiles) protected() (names []string) {
-	for _, archive := range s.archives {
-		if archive.GetProtected() {
-			names = append(names, path.Base(archive.GetVolid()))
-		}
+func isHeld(a *homelabv1.Archive) bool { return slices.ContainsFunc(a.GetWords(), backupjob.IsHold) }
+
+func (s *sweptFiles) held() (names []string) {
+	for _, archive := range xslices.Filter(s.archives, isHeld) {
+		names = append(names, path.Base(archive.GetVolid()))
 	}
 	return names
 }
 
-func (f *sweptFleet) mustProtect(want string) {
+// mustHold lets the controller write its holds, and checks which archives have one.
+func (f *sweptFleet) mustHold(want string) {
 	f.T.Helper()
-	f.withLock(func() { expect.Equal(f.T, "protected archives", strings.Join(f.files.protected(), " "), want) })
+	f.c.reconcileOnce(f.T)
+	f.withLock(func() { expect.Equal(f.T, "held archives", strings.Join(f.files.held(), " "), want) })
 }
 
 func (f *sweptFleet) countTests() (n int) {
@@ -100,37 +109,38 @@ func (f *sweptFleet) enableWeeklyTests() {
 	expect.Contains(f.T, f.applyBackups("test: weekly"), "backups.test")
 }
 
-// passNight makes a backup with that many files after a while, prunes all but three archives and the protected ones, and lets the
+// passNight makes a backup with that many files after a while, prunes all but three archives and the held ones, and lets the
 // controller do what is due.
 func (f *sweptFleet) passNight(after time.Duration, files int64) {
 	f.clock.advance(after - time.Hour)
 	f.addBackup(&homelabv1.VolumeContent{Files: files})
 	f.withLock(func() {
 		old := slices.Clone(f.files.archives[:max(0, len(f.files.archives)-3)])
-		f.files.archives = slices.DeleteFunc(f.files.archives, func(a *homelabv1.Archive) bool { return slices.Contains(old, a) && !a.GetProtected() })
+		f.files.archives = slices.DeleteFunc(f.files.archives, func(a *homelabv1.Archive) bool { return slices.Contains(old, a) && !isHeld(a) })
 	})
 
 	f.c.watcher.RefreshArchives(f.T.Context())
 	f.c.reconcileOnce(f.T)
+	f.c.reconcileOnce(f.T) // it writes the hold after a test
 	expect.NoError(f.T, "Check", f.c.watcher.Check(f.T.Context()))
 }
 
-func TestProtectionFollowsTheBackupsThatPass(t *testing.T) {
+func TestHoldFollowsTheBackupsThatPass(t *testing.T) {
 	t.Parallel()
 	f := newFleetWithBackup(t)
 
 	expect.Contains(t, f.mustExit(0, "volumes test worker-1 --yes"), "3 files restored")
-	f.mustProtect("1.vma")
+	f.mustHold("1.vma")
 
 	f.addBackup(&homelabv1.VolumeContent{})
 	expect.Contains(t, f.mustExit(3, "volumes test worker-1 --yes"), "empty, but had 3 files", "hlctl volumes restore apps/photos --from 1.vma")
 	expect.Contains(t, f.mustExit(3, "volumes test worker-1 --yes"), "empty, but had 3 files")
 	expect.Contains(t, f.mustExit(0, "status"), "The backup of apps/photos has failed its test")
-	f.mustProtect("1.vma")
+	f.mustHold("1.vma")
 
 	f.mustExit(0, "volumes test --accept worker-1 --yes")
 	expect.Absent(t, f.mustExit(0, "status"), "failed its test")
-	f.mustProtect("2.vma")
+	f.mustHold("2.vma")
 }
 
 func TestProtectionByAPersonIsNeverEnded(t *testing.T) {
@@ -138,22 +148,30 @@ func TestProtectionByAPersonIsNeverEnded(t *testing.T) {
 	f := newFleetWithBackup(t)
 	f.withLock(func() { f.files.archives[0].Protected = true })
 	f.mustExit(0, "volumes test worker-1 --yes")
+	f.mustHold("1.vma")
 
 	f.addBackup(&homelabv1.VolumeContent{Files: 4})
 	f.mustExit(0, "volumes test worker-1 --yes")
-	f.mustProtect("1.vma 2.vma")
+	f.mustHold("2.vma")
+	expect.Equal(t, "flag of the first archive", f.files.archives[0].GetProtected(), true)
+	expect.Equal(t, "flag of the second archive", f.files.archives[1].GetProtected(), false)
 }
 
-func TestPredecessorStaysProtectedIfTheNewArchiveCannotBe(t *testing.T) {
+func TestHoldThatCannotBeWrittenIsAProblem(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
-	withTestedAndNewerBackup(f)
+	f := newFleetWithBackup(t)
 
-	f.withLock(func() { f.files.protectionFails = errors.New("the limit of protected backups is reached") })
-	expect.Contains(t, f.mustExit(3, "volumes test worker-1 --yes"), "could not be protected", "the limit")
-	f.withLock(func() { f.files.protectionFails = nil })
-	f.mustExit(0, "volumes")
-	f.mustProtect("1.vma")
+	f.withLock(func() { f.files.notesFail = errdefs.Errorf(errdefs.ErrRefused, "no space left on device") })
+	f.mustExit(0, "volumes test worker-1 --yes")
+	f.mustHold("")
+	expect.Contains(t, f.mustExit(0, "status"), "could not be pruned or held", "no space left")
+
+	f.withLock(func() { f.files.notesFail = nil })
+	f.clock.advance(time.Minute)
+	f.mustRun("volumes")
+	f.mustHold("1.vma")
+	f.mustHold("1.vma")
+	expect.Absent(t, f.mustExit(0, "status"), "could not be pruned or held")
 }
 
 func TestNoBackupIsOpenedWithoutAYesOrDuringAPause(t *testing.T) {
@@ -222,7 +240,7 @@ func TestUnattendedTestThatFailsIsRetriedDailyAndBecomesOverdue(t *testing.T) {
 	}
 	expect.Equal(t, "attempts", attempts, 3)
 	expect.Contains(t, f.mustExit(0, "status"), "is overdue", "the NAS does not respond")
-	f.mustProtect("")
+	f.mustHold("")
 }
 
 func TestRestoreOfFilesEndsATestFirst(t *testing.T) {
@@ -362,7 +380,7 @@ func TestWipedLibraryIsReportedOnceAndComesBackAfterSixtyNights(t *testing.T) {
 
 	goBack := regexp.MustCompile(`volumes restore \S+ --from [\w.]+`).FindString(message)
 	expect.Equal(t, "the printed command", goBack, "volumes restore apps/photos --from 2.vma")
-	f.mustProtect("2.vma")
+	f.mustHold("2.vma")
 	goBack = strings.Replace(goBack, "2.vma", "local:backup/2.vma", 1) // hlctl knows a file name by Proxmox's prefix
 	expect.Contains(t, f.mustExit(0, goBack+" --yes"), "60 days ago")
 	expect.Contains(t, f.describe(), "restarts 1")
@@ -383,7 +401,7 @@ func TestSixtyHealthyNightsWithADownloadFolderSendNothing(t *testing.T) {
 
 	expect.None(t, "notifications", hook.notifiedKinds())
 	expect.Equal(t, "tests", f.countTests(), 11)
-	expect.Equal(t, "protected archives", len(f.files.protected()), 1)
+	expect.Equal(t, "held archives", len(f.files.held()), 1)
 }
 
 func TestResultsNameTheirSpecAmongSeveral(t *testing.T) {

@@ -37,10 +37,10 @@ type sweptFiles struct {
 	manual   int     // how many archives backup create has made
 	lostVM   *fakeVM // as a restore brings it back
 
-	protectionFails error
-	isBackingUp     bool
-	whileUnpacking  func()       // if set, the unpacking lasts until its call ends
-	check           func() error // answers CheckRestore
+	notesFail      error
+	isBackingUp    bool
+	whileUnpacking func()       // if set, the unpacking lasts until its call ends
+	check          func() error // answers CheckRestore
 
 	copyEnded chan struct{}
 }
@@ -152,9 +152,6 @@ func (s *sweptFiles) describe() string {
 	for _, aside := range s.setAside {
 		text += fmt.Sprint(", ", aside.GetTarget(), " undone ", aside.GetUndone(), " in use ", aside.GetInUse())
 	}
-	if protected := s.protected(); len(protected) > 0 { // after a pause, the next listing releases its predecessor
-		text += ", protected " + protected[len(protected)-1]
-	}
 	return text
 }
 
@@ -242,9 +239,6 @@ func (r *sweptRun) finishFileRestore(clean *sweptRun) {
 	}
 	if !strings.Contains(r.state, "copies 0") {
 		r.errorf("a copy is left")
-	}
-	if strings.Contains(clean.state, "protected") && !strings.Contains(r.state, "protected") {
-		r.errorf("no archive is protected")
 	}
 
 	if r.fault == pauseBegins {

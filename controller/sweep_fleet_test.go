@@ -296,6 +296,12 @@ func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	if req.GetStep().GetAction() == homelabv1.Action_ACTION_ADMIT {
 		return a.fakeAgent.Run(req, stream)
 	}
+	if req.GetStep().GetAction() == homelabv1.Action_ACTION_PRUNE_ARCHIVES {
+		if err := a.swept.changeArchives(req.GetStep().GetPruning()); err != nil {
+			return err
+		}
+		return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: &agentv1.StepResult{}}})
+	}
 
 	var result *agentv1.StepResult
 	do := func() (err error) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/wait"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -144,7 +145,7 @@ func (e *export) fail(ctx context.Context, err error) error {
 	switch {
 	case ctx.Err() != nil:
 		e.err = context.Cause(ctx)
-	case strings.Contains(reason, "wrong CRC checksum"), strings.Contains(reason, "chunk with wrong digest"):
+	case parse.Damage("", reason) != "":
 		e.err = fmt.Errorf("%w: %s", ErrDamaged, reason)
 	case strings.Contains(reason, "open_image failed") && strings.Contains(reason, "No such file or directory"):
 		e.err = errdefs.Errorf(errdefs.ErrNotFound, "the archive has no such disk: %s", reason)

@@ -131,7 +131,7 @@ func TestBackupServerServesItsDiskUntilClose(t *testing.T) {
 	expect.Error(t, unix.Kill(s.serverPID(), 0), unix.ESRCH)
 }
 
-func TestOnlyAWrongChecksumOnABackupServerIsDamage(t *testing.T) {
+func TestOnlyAWrongOrMissingChunkOnABackupServerIsDamage(t *testing.T) {
 	s := newServerSite(t)
 	for _, c := range []struct {
 		fault, text string
@@ -139,6 +139,7 @@ func TestOnlyAWrongChecksumOnABackupServerIsDamage(t *testing.T) {
 	}{
 		{"Data blob has wrong CRC checksum.", "wrong CRC", ErrDamaged},
 		{"detected chunk with wrong digest.", "wrong digest", ErrDamaged},
+		{`reading file "/store/.chunks/4f2a/4f2a9c" failed: No such file or directory (os error 2)`, ".chunks", ErrDamaged},
 		{"connection reset", "connection reset", errdefs.ErrUnavailable},
 		{"wrong", "permission check failed", errdefs.ErrUnavailable},
 		{"dies", "unexpected EOF", errdefs.ErrUnavailable},

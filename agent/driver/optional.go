@@ -61,8 +61,8 @@ type Optional interface {
 	// RestoreArchive restores a backup as a stopped VM. If that VM has another identity or more access to its host than the request
 	// allows, the call removes the VM and is Refused. A damaged archive is Damaged. After such a failure or any other, DiscardRestore removes what is left.
 	RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiveRequest, report Report) (*homelabv1.VirtualMachine, error)
-	// ProtectArchive protects a backup from pruning, or ends that protection. It is safe to repeat.
-	ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error
+	// ChangeArchive changes the notes and the protection of a backup. It is Refused unless its words and its protection are as listed.
+	ChangeArchive(ctx context.Context, req *driverv1.ChangeArchiveRequest) error
 	// DiscardRestore stops a restore, and removes its stub and its volumes. It leaves another VM with that VMID alone. It is safe to repeat.
 	DiscardRestore(ctx context.Context, req *driverv1.DiscardRestoreRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// AllowContent adds a content type to those that a storage allows, and removes none. If the storage allows it
@@ -161,8 +161,8 @@ func (Unimplemented) RestoreArchive(context.Context, *driverv1.RestoreArchiveReq
 	return nil, errUnsupported
 }
 
-// ProtectArchive implements Optional.
-func (Unimplemented) ProtectArchive(context.Context, *driverv1.ProtectArchiveRequest) error {
+// ChangeArchive implements Optional.
+func (Unimplemented) ChangeArchive(context.Context, *driverv1.ChangeArchiveRequest) error {
 	return errUnsupported
 }
 

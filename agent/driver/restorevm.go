@@ -16,13 +16,13 @@ func (s *server) RestoreArchive(req *driverv1.RestoreArchiveRequest, stream driv
 	return streamCall(req, stream, optionalMethods(s.driver).RestoreArchive)
 }
 
-func (c *client) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error {
-	_, err := c.service.ProtectArchive(ctx, req)
+func (c *client) ChangeArchive(ctx context.Context, req *driverv1.ChangeArchiveRequest) error {
+	_, err := c.service.ChangeArchive(ctx, req)
 	return fromStatus(ctx, err)
 }
 
-func (s *server) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) (*driverv1.ProtectArchiveResponse, error) {
-	return &driverv1.ProtectArchiveResponse{}, rpc.ToStatus(optionalMethods(s.driver).ProtectArchive(ctx, req))
+func (s *server) ChangeArchive(ctx context.Context, req *driverv1.ChangeArchiveRequest) (*driverv1.ChangeArchiveResponse, error) {
+	return &driverv1.ChangeArchiveResponse{}, rpc.ToStatus(optionalMethods(s.driver).ChangeArchive(ctx, req))
 }
 
 func (c *client) DiscardRestore(ctx context.Context, req *driverv1.DiscardRestoreRequest, report Report) (*homelabv1.VirtualMachine, error) {

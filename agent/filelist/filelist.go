@@ -30,10 +30,14 @@ type Lists struct {
 	Host Host
 	// Run runs a command as root in a guest, and streams its output.
 	Run func(ctx context.Context, want *homelabv1.GuestWant, argv []string, stdout io.Writer) (exit int, err error)
-	Now func() time.Time
-	Log *slog.Logger
+	// Locate returns the file of an archive, or "" if the archive is not in a folder.
+	Locate func(volid string) string
+	Now    func() time.Time
+	Log    *slog.Logger
 
 	guests sync.Map // a trackedGuest for each VMID
+	ended  sync.Map // for each VMID, the first line in the log of the last backup whose listing has ended
+	counts sync.Map // a *count for each list that is being counted
 }
 
 const (

@@ -54,6 +54,7 @@ type rig struct {
 func newRig(t *testing.T) *rig {
 	r := &rig{t: t, host: &fakeHost{root: t.TempDir()}, volume: t.TempDir()}
 	r.Lists = &Lists{Dir: r.host.Path("lists"), Host: r.host, Run: runHere, Now: time.Now, Log: slog.New(slog.DiscardHandler)}
+	r.Locate = func(volid string) string { return r.host.Path("dump", filepath.Base(volid)) }
 	return r
 }
 

@@ -85,7 +85,9 @@ func (l *Lists) Watch(ctx context.Context) error {
 			}
 
 			firstLines[vmid] = line
+			l.ended.Store(vmid, "")
 			listing.Go(func() {
+				defer l.ended.Store(vmid, line)
 				if err := l.create(ctx, g, began); err != nil {
 					l.Log.Warn("files of a backup not listed", "guest", g.want.GetIdentity().GetGuest(), "error", err)
 				}
@@ -93,6 +95,15 @@ func (l *Lists) Watch(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// isListing reports whether the list of a VM's latest backup is being made, or is about to be.
+func (l *Lists) isListing(vmid int32) bool {
+	tracked, _ := l.guests.Load(vmid)
+	g, _ := tracked.(trackedGuest)
+	line, _ := l.readRecentLog(vmid)
+	ended, _ := l.ended.Load(vmid)
+	return ended == "" || (line != "" && ended != line && len(g.folders) > 0)
 }
 
 // logPath returns the log that vzdump begins anew for each backup of a VM.

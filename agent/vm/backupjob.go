@@ -15,6 +15,13 @@ func (s *site) setBackupJob(ctx context.Context, req *agentv1.RunRequest, e step
 		return nil, err
 	}
 
+	// The archives of a converted job get its tag first. After a failure, the job is unchanged, so the next apply tries again.
+	if pruning := req.GetStep().GetPruning(); pruning != nil {
+		if _, err := s.carryOutPruning(ctx, pruning, e); err != nil {
+			return nil, err
+		}
+	}
+
 	job := req.GetStep().GetBackupJob()
 	changed := false
 	err := s.driver.SetBackupJob(ctx, &driverv1.SetBackupJobRequest{Job: job}, func(event *homelabv1.Event) {

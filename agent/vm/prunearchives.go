@@ -3,6 +3,7 @@ package vm
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/homeiac/homelab/agent/step"
@@ -13,7 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/backupjob"
 )
 
-// pruneArchives deletes and releases the archives of a step.
+// pruneArchives changes and deletes the archives of a step.
 func (s *site) pruneArchives(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	if err := s.checkHostReady(); err != nil {
 		return nil, err
@@ -33,13 +34,7 @@ func (s *site) carryOutPruning(ctx context.Context, pruning *homelabv1.ArchivePr
 		}
 	}
 
-	released := 0
-	for _, a := range pruning.GetReleases() {
-		if listed[a.GetVolid()].GetProtected() {
-			err = errors.Join(err, s.driver.ProtectArchive(ctx, &driverv1.ProtectArchiveRequest{Archive: a.GetVolid()}))
-			released++
-		}
-	}
+	changed, err := s.changeArchives(ctx, pruning.GetChanges(), listed)
 
 	deleted := 0
 	for _, a := range pruning.GetDeletes() {
@@ -54,12 +49,33 @@ func (s *site) carryOutPruning(ctx context.Context, pruning *homelabv1.ArchivePr
 	if err != nil {
 		return nil, err
 	}
-	return step.Done(deleted+released > 0, "archives on %s: %d deleted, %d no longer protected", pruning.GetStorage(), deleted, released), nil
+	return step.Done(deleted+changed > 0, "archives on %s: %d deleted, %d with new notes", pruning.GetStorage(), deleted, changed), nil
+}
+
+// changeArchives ends no hold after a failure, because the hold that was to replace it may be missing.
+func (s *site) changeArchives(ctx context.Context, changes []*homelabv1.ArchiveChange, listed map[string]*homelabv1.Archive) (changed int, err error) {
+	for _, c := range changes {
+		if listed[c.GetArchive().GetVolid()] == nil || (err != nil && backupjob.EndsHold(c)) {
+			continue
+		}
+		if failure := s.driver.ChangeArchive(ctx, &driverv1.ChangeArchiveRequest{Change: c}); failure != nil {
+			err = errors.Join(err, fmt.Errorf("the notes of %s could not be written: %w", c.GetArchive().GetVolid(), failure))
+		}
+		changed++
+	}
+	return changed, err
 }
 
 // listJudgedArchives returns the archives of a step that still exist, by volume id. It returns ErrRefused if one of them has changed.
 func (s *site) listJudgedArchives(ctx context.Context, pruning *homelabv1.ArchivePruning) (map[string]*homelabv1.Archive, error) {
-	judged := slices.Concat(pruning.GetDeletes(), pruning.GetReleases(), pruning.GetKeeps())
+	judged := slices.Concat(pruning.GetDeletes(), pruning.GetKeeps())
+	if slices.ContainsFunc(judged, func(a *homelabv1.JudgedArchive) bool { return a.GetMark() == "" || !backupjob.HasAnyTag(a.GetNotes()) }) {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was deleted, because the step names an archive that homelab has not made")
+	}
+	for _, c := range pruning.GetChanges() {
+		judged = append(judged, c.GetArchive())
+	}
+
 	list := &driverv1.ListArchivesRequest{Storage: pruning.GetStorage()}
 	for _, a := range judged {
 		list.Vmids = append(list.Vmids, a.GetVmid())
@@ -78,7 +94,7 @@ func (s *site) listJudgedArchives(ctx context.Context, pruning *homelabv1.Archiv
 	}
 	for _, a := range judged {
 		present := listed[a.GetVolid()]
-		isAsJudged := present.GetMark() == a.GetMark() && present.GetNotes() == a.GetNotes() && a.GetMark() != "" && backupjob.HasAnyTag(a.GetNotes())
+		isAsJudged := present.GetMark() == a.GetMark() && present.GetNotes() == a.GetNotes() && slices.Equal(present.GetWords(), a.GetWords())
 		if present != nil && !isAsJudged {
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "nothing was deleted, because %s has changed since it was listed", a.GetVolid())
 		}

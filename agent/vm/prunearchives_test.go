@@ -9,6 +9,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -17,6 +18,7 @@ type fakeStorage struct {
 	driver.Full
 	archives []*homelabv1.Archive
 	deleted  []string
+	changed  []string
 }
 
 func (f *fakeStorage) ListArchives(context.Context, *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
@@ -43,6 +45,7 @@ func TestArchiveIsDeletedOnlyAsItWasJudged(t *testing.T) {
 		"it is gone already":   {change: func(f *fakeStorage) { f.archives = f.archives[:1] }},
 		"it is protected":      {change: func(f *fakeStorage) { f.archives[1].Protected = true }},
 		"its notes are new":    {change: func(f *fakeStorage) { f.archives[1].Notes += " keep" }, refused: true},
+		"it has got a hold":    {change: func(f *fakeStorage) { f.archives[1].Words = []string{backupjob.Passed} }, refused: true},
 		"it was replaced":      {change: func(f *fakeStorage) { f.archives[1].Mark = "other" }, refused: true},
 		"the kept one is gone": {change: func(f *fakeStorage) { f.archives = f.archives[1:] }, refused: true},
 	} {
@@ -65,4 +68,28 @@ func TestCancelledPruningDeletesNoMoreArchives(t *testing.T) {
 	_, err := (&site{driver: storage}).carryOutPruning(ctx, pruning, func(*homelabv1.Event) {})
 	expect.Equal(t, "cancelled", errors.Is(err, context.Canceled), true)
 	expect.Equal(t, "deleted archives", len(storage.deleted), 0)
+}
+
+func (f *fakeStorage) ChangeArchive(_ context.Context, req *driverv1.ChangeArchiveRequest) error {
+	f.changed = append(f.changed, req.GetChange().GetArchive().GetVolid())
+	return errors.New("no space left on device")
+}
+
+func TestFullStorageKeepsItsOldHoldAndIsStillPruned(t *testing.T) {
+	const notes = "web homelab-job-0123456789"
+	passed := []string{backupjob.Passed}
+	storage := &fakeStorage{archives: []*homelabv1.Archive{{Volid: "new"}, {Volid: "held", Words: passed}, {Volid: "old", Mark: "m", Notes: notes}}}
+	pruning := &homelabv1.ArchivePruning{
+		Changes: []*homelabv1.ArchiveChange{
+			{Archive: &homelabv1.JudgedArchive{Volid: "new"}, Words: passed},
+			{Archive: &homelabv1.JudgedArchive{Volid: "held", Words: passed}},
+		},
+		Deletes: []*homelabv1.JudgedArchive{{Volid: "old", Mark: "m", Notes: notes}},
+	}
+
+	_, err := (&site{driver: storage}).carryOutPruning(t.Context(), pruning, func(*homelabv1.Event) {})
+
+	expect.ErrorText(t, "the pruning", err, "no space left")
+	expect.DeepEqual(t, "changed", storage.changed, []string{"new"})
+	expect.DeepEqual(t, "deleted", storage.deleted, []string{"old"})
 }

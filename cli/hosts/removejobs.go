@@ -3,6 +3,7 @@ package hosts
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/homeiac/homelab/cli/client"
@@ -11,6 +12,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/sh"
 )
 
@@ -56,7 +58,10 @@ func (r *removal) handOverJobs(ctx context.Context) {
 		job := h.GetJob()
 		argv := []string{"pvesh", "set", "/cluster/backup/" + job.GetId(), "--prune-backups", job.GetRetention()}
 		if r.whyNoHandover(h) == "" {
-			_, err := r.on.RunWithTimeout(ctx, onhost.ServiceTimeout, nil, append(argv, "--comment", job.GetComment())...)
+			err := r.protectHeldArchives(ctx, h)
+			if err == nil {
+				_, err = r.on.RunWithTimeout(ctx, onhost.ServiceTimeout, nil, append(argv, "--comment", job.GetComment())...)
+			}
 			if err == nil {
 				continue
 			}
@@ -64,4 +69,15 @@ func (r *removal) handOverJobs(ctx context.Context) {
 		}
 		r.doc.Unpruned = append(r.doc.Unpruned, sh.ReadableLine(argv))
 	}
+}
+
+// protectHeldArchives gives the held archives Proxmox's flag, because Proxmox's pruning obeys nothing else.
+func (r *removal) protectHeldArchives(ctx context.Context, h *homelabv1.JobHandover) error {
+	for _, volid := range slices.Sorted(maps.Keys(h.GetHeld())) {
+		path := "/nodes/localhost/storage/" + parse.Storage(volid) + "/content/" + volid
+		if _, err := r.on.RunWithTimeout(ctx, onhost.ServiceTimeout, nil, "pvesh", "set", path, "--notes", h.GetHeld()[volid], "--protected", "1"); err != nil {
+			return err
+		}
+	}
+	return nil
 }

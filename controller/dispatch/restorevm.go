@@ -2,7 +2,6 @@ package dispatch
 
 import (
 	"context"
-	"time"
 
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -10,19 +9,14 @@ import (
 	"github.com/homeiac/homelab/internal/pve/mark"
 )
 
-// prepareVMRestore protects the archive of a step, and returns the VM that the step restores. The guest's record does not change,
+// prepareVMRestore records the archive of a step, and returns the VM that the step restores. The guest's record does not change,
 // because the next plan finds that VM by its marker, as if a person had restored it.
 func (r *run) prepareVMRestore(ctx context.Context, s *homelabv1.Step) *homelabv1.GuestWant {
 	restore := s.GetVmRestore()
-	err := r.fleet.ProtectArchive(ctx, s.GetHost(), restore.GetArchive(), func(p *records.ProtectedArchive) {
-		p.RestoredUUID = s.GetUuid()
-		p.Restored = time.Time{}
-	})
-	if err != nil { // a storage may be read-only, or have its limit of protected backups
-		r.emit(&homelabv1.Event{
-			Kind: homelabv1.EventKind_EVENT_KIND_NOTE, Note: "warning", Guest: s.GetGuest(), Host: s.GetHost(),
-			Text: restore.GetArchive() + " is not protected from pruning: " + err.Error(),
-		})
+	source := r.state.FindArchiveTime(restore.GetArchive())
+	err := r.fleet.ChangeBackupHistory(ctx, s.GetUuid(), func(h *records.BackupHistory) { h.RestoredFrom = source })
+	if err != nil { // after lost records, that archive then does not count for the guest's volumes
+		r.fleet.Log.Warn("source of a restore not recorded", "guest", s.GetGuest(), "error", err)
 	}
 
 	return &homelabv1.GuestWant{Identity: &homelabv1.Identity{

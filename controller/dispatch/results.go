@@ -46,6 +46,7 @@ func (rs *Results) Record(ctx context.Context, s *homelabv1.Step, l *agentv1.Lea
 
 	old := rs.guests.get(guest)
 	rs.recordProgress(s, l, old)
+	rs.run.recordGoingBack(ctx, s, old.UUID)
 	if s.GetAction() == homelabv1.Action_ACTION_BOOT {
 		defer rs.release.markBooted(guest) // the copy needs the addresses and host keys that are stored below
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"uuid"
 
@@ -21,6 +20,10 @@ import (
 
 // testArchive tests a guest's archive, and records the results. It fails unless all volumes that it reads have passed.
 func (r *run) testArchive(ctx context.Context, s *homelabv1.Step) error {
+	if err := r.acceptLosses(ctx, s); err != nil || len(s.GetTests()) == 0 {
+		return err
+	}
+
 	found := proto.CloneOf(s).GetTests()
 	targets := xslices.Filter(found, func(v *homelabv1.VolumeTest) bool {
 		return slices.ContainsFunc(s.GetFiles().GetTargets(), func(t *homelabv1.RestoreTarget) bool { return t.GetName() == v.GetName() })
@@ -30,7 +33,7 @@ func (r *run) testArchive(ctx context.Context, s *homelabv1.Step) error {
 		readErr = r.readVolumes(ctx, s, targets)
 	}
 
-	results, err := r.recordTest(s, found, targets, len(targets) > 0 && readErr == nil)
+	results, err := r.recordTest(s, found, len(targets) > 0 && readErr == nil)
 	var failed []string
 	for _, v := range results {
 		if r.namesSpec {
@@ -46,6 +49,28 @@ func (r *run) testArchive(ctx context.Context, s *homelabv1.Step) error {
 		return remediation.Errorf("the test has failed for %s; %v", human.Enumerate(failed), remediation.ListBackups.To("to see why"))
 	}
 	return err
+}
+
+// acceptLosses makes the losses of a step the normal state, for the file lists and for later tests.
+func (r *run) acceptLosses(ctx context.Context, s *homelabv1.Step) error {
+	if len(s.GetAcceptedLosses()) == 0 {
+		return nil
+	}
+
+	_, _, err := r.fleet.Store.Guests.Write(ctx, nil, records.Update(s.GetGuest(), func(stored *records.Guest) {
+		for _, loss := range s.GetAcceptedLosses() {
+			stored.Tests = stored.Tests.WithAcceptedCount(loss.GetName(), loss.GetLeft().GetFiles())
+		}
+	}))
+	if err != nil {
+		return err
+	}
+
+	return r.fleet.ChangeBackupHistory(ctx, r.guests[s.GetGuest()].UUID, func(h *records.BackupHistory) {
+		for _, loss := range s.GetAcceptedLosses() {
+			h.ChangeFolder(loss.GetFolder(), (*records.FolderHistory).Accept)
+		}
+	})
 }
 
 // readVolumes gives each target of a test its content, or the reason why it has none.
@@ -68,8 +93,8 @@ func (r *run) readVolumes(ctx context.Context, s *homelabv1.Step, targets []*hom
 	return nil
 }
 
-// recordTest judges what a test has found, protects an archive that has passed, and stores the results.
-func (r *run) recordTest(s *homelabv1.Step, found, targets []*homelabv1.VolumeTest, opened bool) ([]*homelabv1.VolumeTest, error) {
+// recordTest judges what a test has found, and stores the results. The next pruning holds an archive that has passed.
+func (r *run) recordTest(s *homelabv1.Step, found []*homelabv1.VolumeTest, opened bool) ([]*homelabv1.VolumeTest, error) {
 	ctx := context.WithoutCancel(r.life)
 	all, err := r.fleet.Store.Guests.All(ctx) // a test that has given way may have changed the record since the plan
 	if err != nil {
@@ -80,15 +105,6 @@ func (r *run) recordTest(s *homelabv1.Step, found, targets []*homelabv1.VolumeTe
 	history := all[s.GetGuest()].Tests.WithAccepted(r.req.Options.Op.Archives.AcceptanceFor(s.GetGuest()))
 	results := history.Judge(found, now)
 	good := records.GoodArchive(results)
-	var unprotected error
-	if good != nil {
-		if err := r.moveProtection(ctx, s.GetHost(), history.Good, good.GetVolid()); err != nil {
-			unprotected = fmt.Errorf("the backup has passed, but could not be protected from pruning: %w", err)
-			markUntested(targets, unprotected)
-			results = history.Judge(found, now)
-			good = nil
-		}
-	}
 
 	_, _, err = r.fleet.Store.Guests.Write(ctx, nil, records.Update(s.GetGuest(), func(stored *records.Guest) {
 		stored.Tests = history.WithResults(results, good, now)
@@ -96,12 +112,7 @@ func (r *run) recordTest(s *homelabv1.Step, found, targets []*homelabv1.VolumeTe
 			stored.Tests.Opened = now
 		}
 	}))
-	if err == nil {
-		if err := r.fleet.ReleaseArchives(ctx); err != nil { // the next listing tries again
-			r.fleet.Log.Warn("protection of an archive not ended", "error", err)
-		}
-	}
-	return results, cmp.Or(err, unprotected)
+	return results, err
 }
 
 func markUntested(targets []*homelabv1.VolumeTest, cause error) {
@@ -110,12 +121,4 @@ func markUntested(targets []*homelabv1.VolumeTest, cause error) {
 		v.ArchiveDamaged = errors.Is(cause, errdefs.ErrDamaged)
 		v.Reason = remediation.TextOf(cause).String()
 	}
-}
-
-// moveProtection protects the archive that has passed, and only then gives up the reason to protect its predecessor.
-func (r *run) moveProtection(ctx context.Context, host, from, to string) error {
-	if err := r.fleet.ProtectArchive(ctx, host, to, func(p *records.ProtectedArchive) { p.Passed = true }); err != nil || from == to {
-		return err
-	}
-	return r.fleet.ChangeProtection(ctx, from, func(p *records.ProtectedArchive) { p.Passed = false })
 }

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
@@ -17,9 +16,6 @@ import (
 func (r *run) restoreVM(ctx context.Context, s *homelabv1.Step) (*agentv1.StepResult, stepOutcome) {
 	archive := s.GetVmRestore().GetArchive()
 	result, v := r.sendWithRetries(ctx, s)
-	if v.err == nil {
-		v.err = r.fleet.ChangeProtection(ctx, archive, func(p *records.ProtectedArchive) { p.Restored = r.fleet.Now() })
-	}
 	if !errors.Is(v.err, errdefs.ErrDamaged) {
 		return result, v
 	}

@@ -19,9 +19,14 @@ func (r *run) backUp(ctx context.Context, s *homelabv1.Step) error {
 	}
 
 	salt := r.fleet.JobSalt()
+	notes := backupjob.ManualNotes(salt, backupjob.Tag(s.GetMoveTag()))
+	if s.GetProtectsArchive() {
+		notes = backupjob.JoinNotes(notes, backupjob.Protected)
+	}
+
 	stream, err := client.BackUpGuest(ctx, &agentv1.BackUpGuestRequest{
 		Identity: r.fleet.Signer.Identity(r.guests[s.GetGuest()]), Storage: s.GetStorage(),
-		Job: backupjob.ID(r.req.Spec.Name, salt), NotesTemplate: backupjob.ManualNotes(salt, backupjob.Tag(s.GetMoveTag())),
+		Job: backupjob.ID(r.req.Spec.Name, salt), NotesTemplate: notes,
 	})
 	for err == nil {
 		var resp *agentv1.BackUpGuestResponse

@@ -77,6 +77,10 @@ func describeArchives(
 			oldest = list.Listed
 		}
 
+		if !list.Listed.Before(asked) {
+			req.ListedStorages = append(req.ListedStorages, list.Storage)
+		}
+
 		for _, a := range list.Archives {
 			req.Backups = append(req.Backups, startOf(a))
 			if a.GetUnreadable() != "" { // its time may be in another zone

@@ -33,19 +33,20 @@ type Stored struct {
 	unmanaged []records.UnmanagedNode
 	volumes   records.Volumes
 	// lastSnapshot is read only while no cluster is recorded.
-	lastSnapshot store.SnapshotStatus
-	check        records.ClusterCheck
-	archives     map[string]records.ArchiveList
-	protected    map[string]records.ProtectedArchive
-	Paused       string                        // why all changes are paused; empty when they are not
-	Drained      map[string]records.Drain      // by host
-	Removed      map[string]bool               // the hosts that a user has removed permanently
-	replaced     map[string]records.ReplacedVM // by uuid
-	histories    map[string]assess.History     // by guest
-	unaccounted  map[string]bool               // see assess.Desired.Unaccounted
-	Request      PlanOptions
-	Claims       []records.GuestClaim // of all active runs
-	RunningGoals []string             // the IDs of the goals that have an active run
+	lastSnapshot    store.SnapshotStatus
+	check           records.ClusterCheck
+	archives        map[string]records.ArchiveList
+	protected       map[string]records.ProtectedArchive
+	backupHistories map[string]records.BackupHistory // by uuid
+	Paused          string                           // why all changes are paused; empty when they are not
+	Drained         map[string]records.Drain         // by host
+	Removed         map[string]bool                  // the hosts that a user has removed permanently
+	replaced        map[string]records.ReplacedVM    // by uuid
+	histories       map[string]assess.History        // by guest
+	unaccounted     map[string]bool                  // see assess.Desired.Unaccounted
+	Request         PlanOptions
+	Claims          []records.GuestClaim // of all active runs
+	RunningGoals    []string             // the IDs of the goals that have an active run
 	// Maintenance has the machines of all Specs.
 	Maintenance map[records.Machine]records.Maintenance
 }
@@ -123,10 +124,8 @@ func (f *Fleet) ReadRecords(ctx context.Context, sp *spec.Spec) (s Stored, err e
 	if s.archives, err = f.loadArchives(ctx); err != nil {
 		return Stored{}, err
 	}
-	if f.Recovered {
-		if s.protected, err = f.Store.Volumes.Protected(ctx); err != nil {
-			return Stored{}, err
-		}
+	if err := f.loadHolds(ctx, &s); err != nil {
+		return Stored{}, err
 	}
 	if s.unaccounted, err = f.findUnaccounted(ctx, s.Specs.Own, cmp.Or(sp, s.LastSpec)); err != nil {
 		return Stored{}, err
@@ -329,7 +328,8 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
-		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored, Protected: w.protected,
+		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored,
+		Protected: w.protected, BackupHistories: w.backupHistories,
 		Claims: w.Claims, OpenRequests: w.ownSpec().GoalIDs(), Reserved: w.Request.Reserved,
 	}
 }

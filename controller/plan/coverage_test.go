@@ -92,7 +92,7 @@ func TestCoverageCountsOnlyProvenBackups(t *testing.T) {
 		"a folder of unknown age":    {"none", func(s *backupStory) { s.folders.Disks[photosFolder].Created = nil }},
 		"the source of the VM's restore": {found, func(s *backupStory) {
 			s.folders.Disks[photosFolder].Created = nil
-			s.want.Protected = map[string]records.ProtectedArchive{s.archive.GetVolid(): {RestoredUUID: uuidOf(202)}}
+			s.want.BackupHistories = map[string]records.BackupHistory{uuidOf(202): {RestoredFrom: s.archive.GetAt().AsTime()}}
 		}},
 		"the storage was removed":      {"none", func(s *backupStory) { s.host.Storages = s.host.Storages[:1] }},
 		"the storage fails":            {"unknown", func(s *backupStory) { s.list.Failure = "timeout" }},

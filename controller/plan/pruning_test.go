@@ -15,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -47,8 +48,8 @@ func (w jobWorld) prune() (deleted, released []string) {
 		for _, a := range s.GetPruning().GetDeletes() {
 			deleted = append(deleted, a.GetVolid())
 		}
-		for _, a := range s.GetPruning().GetReleases() {
-			released = append(released, a.GetVolid())
+		for _, c := range xslices.Filter(s.GetPruning().GetChanges(), backupjob.EndsHold) {
+			released = append(released, c.GetArchive().GetVolid())
 		}
 	}
 	return deleted, released
@@ -106,8 +107,12 @@ func TestNothingIsPrunedWhile(t *testing.T) {
 	for name, change := range map[string]change{
 		"changes are paused":        func(_ jobWorld, want *assess.Desired) { want.Paused = "by a test" },
 		"the Spec is from a backup": func(_ jobWorld, want *assess.Desired) { want.Recovered = true },
-		"the archive is held": func(w jobWorld, want *assess.Desired) {
-			want.Operation.HeldArchives = []string{w.Archives[2].GetVolid()}
+		"the archive is held":       func(w jobWorld, _ *assess.Desired) { w.Archives[2].Words = []string{backupjob.Passed} },
+		"a file list is being made": func(w jobWorld, want *assess.Desired) {
+			want.Operation.Pruning = &assess.PruningRequest{Listed: w.Now, Uncounted: []string{w.Archives[0].GetUuid()}}
+		},
+		"a listing has not been counted": func(w jobWorld, want *assess.Desired) {
+			want.Operation.Pruning = &assess.PruningRequest{Listed: w.Now.Add(-day)}
 		},
 		"the Spec keeps more":       func(w jobWorld, _ *assess.Desired) { w.Spec.Backups.Retention = "keep-last=3" },
 		"the owner has a retention": func(w jobWorld, _ *assess.Desired) { w.job().Retention = "keep-last=1" },
@@ -157,24 +162,26 @@ func TestPruningKeepsTheNewestArchiveOfALostVM(t *testing.T) {
 
 	st := assess.Of(w.Desired(), w.Observed(), w.Now)
 	expect.DeepEqual(t, "archives with losses", st.ArchivesWithLosses(st.Guest("worker-1")), []string{last.GetVolid()})
-	expect.None(t, "counted archives", st.BackupJobs(assess.Outlook{})[0].OwnArchives(st, nil)[1].Counted)
+	expect.None(t, "counted archives", st.BackupJobs(assess.Outlook{})[0].OwnArchives(st)[1].Counted)
 }
 
 func TestManualArchivesAreReleasedByRankAndAge(t *testing.T) {
 	w := newPruningWorld(t)
 	w.addNoted(0, jobNotes)
 	w.addNoted(time.Hour, jobNotes)
+	w.nas().Retention = "keep-last=9"
 	var manual []*homelabv1.Archive
 	for _, age := range []time.Duration{1, 2, 13, 13} {
 		manual = append(manual, w.addNoted(age*day+time.Duration(len(manual))*time.Second, manualNotes))
 		manual[len(manual)-1].Protected = true
+		manual[len(manual)-1].Words = []string{backupjob.Protected}
 	}
 
 	_, released := w.prune()
 	expect.DeepEqual(t, "released as the fourth", released, []string{manual[3].GetVolid()})
 
 	manual[3].Protected = false
-	manual[0].Protected = false // the tag and the age keep it
+	manual[3].Words = nil
 	w.Now = w.Now.Add(day)
 	deleted, released := w.prune()
 	expect.DeepEqual(t, "deleted after its release", deleted, []string{manual[3].GetVolid()})
@@ -204,7 +211,7 @@ func TestApplyChoosesTheRetention(t *testing.T) {
 		inJob, recorded, says string
 	}{
 		"the default":                {func(jobWorld) {}, all, standard, "to nas at 02:00, and keep 3 daily and 2 weekly archives"},
-		"a storage that keeps all":   {func(w jobWorld) { w.nas().Retention = all }, all, standard, "about 36 GiB in all"},
+		"a storage that keeps all":   {func(w jobWorld) { w.nas().Retention = all }, all, standard, "about 39 GiB in all"},
 		"a retention of the storage": {ofStorage, all, "keep-last=4", "keep 4 last archives"},
 		"the key":                    {withKey(ofStorage), all, "keep-last=9", "keep 9 last archives"},
 		"a Backup Server":            {func(w jobWorld) { w.nas().Type = "pbs" }, all, all, "keep all archives"},
@@ -213,7 +220,7 @@ func TestApplyChoosesTheRetention(t *testing.T) {
 		"a suspension":               {released(all, true), all, standard, ""},
 		"the owner keeps all":        {released(all, false), all, "", "keep all archives"},
 		"that, and the key":          {withKey(released(all, false)), all, "keep-last=9", ""},
-		"the owner's retention":      {released("keep-daily=30", false), "keep-daily=30", standard, "keep 30 daily archives"},
+		"the owner's retention":      {released("keep-daily=30", false), "keep-daily=30", "keep-daily=30", "keep 30 daily archives"},
 		"that beside the key":        {withKey(released("keep-daily=30", false)), "keep-daily=30", "keep-last=9", "backups.retention has no effect"},
 		"a job that was handed over": {func(w jobWorld) {
 			released(standard, false)(w)
@@ -234,21 +241,47 @@ func TestApplyChoosesTheRetention(t *testing.T) {
 	}
 }
 
-func TestPlanNamesTheArchivesThatARetentionDeletes(t *testing.T) {
+func TestLowerRetentionNeedsAConfirmation(t *testing.T) {
 	w := newPruningWorld(t)
 	kept := w.addNoted(day, jobNotes)
 	goes := w.addNoted(2*day, jobNotes)
 	earlier := w.addArchive(3 * day)
+	planned := func(confirmed string) (comment, text string) {
+		p := w.PlanWith(func(want *assess.Desired) { want.Destroy = map[string]bool{confirmed: true} })
+		for _, s := range p.GetSteps() {
+			comment += s.GetBackupJob().GetComment()
+		}
+		return comment, renderProse(p)
+	}
 
 	w.Spec.Backups.Retention = "keep-last=1"
-	lowered := w.apply(t)
-	expect.Contains(t, lowered, "will delete these archives", goes.GetVolid())
-	expect.Absent(t, lowered, kept.GetVolid(), earlier.GetVolid())
-	expect.Absent(t, w.apply(t), "will delete")
+	w.Spec.Backups.Schedule = "03:00"
+	comment, text := planned("worker-1")
+	expect.Contains(t, comment, "keep-last=2")
+	expect.Contains(t, text, goes.GetVolid(), "--destroy archives/worker-1", "keep-last=2")
+	expect.Absent(t, text, kept.GetVolid(), earlier.GetVolid())
 
-	expect.Contains(t, renderProse(w.PlanWith(func(want *assess.Desired) { want.Recovered = true })), goes.GetVolid())
+	comment, text = planned("archives/worker-1")
+	expect.Contains(t, comment, "keep-last=1")
+	expect.Contains(t, text, goes.GetVolid())
+
 	w.host.BackupJobs = nil
-	expect.Contains(t, w.apply(t), goes.GetVolid())
+	comment, text = planned("")
+	expect.Contains(t, comment, "once an apply has confirmed")
+	expect.Contains(t, text, goes.GetVolid(), "--destroy archives/worker-1")
+}
+
+func TestRetentionOutlivesTheKeyAndTheJob(t *testing.T) {
+	w := newPruningWorld(t)
+	w.Spec.Backups.Retention = ""
+	w.nas().Retention = "keep-last=1"
+	expect.None(t, "steps without the key", w.PlanWith(func(*assess.Desired) {}).GetSteps())
+
+	w.host.BackupJobs = nil
+	p := w.PlanWith(func(want *assess.Desired) {
+		want.BackupHistories = map[string]records.BackupHistory{w.Records["worker-1"].UUID: {Retention: "keep-last=2"}}
+	})
+	expect.Contains(t, p.GetSteps()[0].GetBackupJob().GetComment(), "keep-last=2")
 }
 
 func TestDoctorAccountsForAllArchives(t *testing.T) {

@@ -78,7 +78,7 @@ func CheckMembers(p *homelabv1.Plan, st *assess.State, members []*homelabv1.Clai
 // refusedGuests returns the guests for which a plan refuses something. The empty name stands for the cluster and the hosts.
 func refusedGuests(p *homelabv1.Plan) (guests []string) {
 	for _, n := range p.GetNotes() {
-		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED {
+		if n.GetKind() == homelabv1.NoteKind_NOTE_KIND_REFUSED && n.GetCause() != homelabv1.Cause_CAUSE_RETENTION_STAYS {
 			guests = append(guests, n.GetGuest())
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/controller/engine"
+	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -85,7 +86,7 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 
 	output.isReturning = true
 	r.runReturn(uncancellable, session, next)
-	if !req.Unattended {
+	if !req.Options.Op.Is(assess.OpPruneArchives) {
 		r.requestPruning()
 	}
 	return err

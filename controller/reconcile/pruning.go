@@ -3,7 +3,6 @@ package reconcile
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -26,6 +26,8 @@ const maxListAge = 5 * time.Minute
 type pruningTask struct {
 	task
 	settled atomic.Pointer[pruningResult]
+	// lastRun is when the last run has ended. Only the started task uses it.
+	lastRun time.Time
 }
 
 // pruningResult says that a listing has left nothing to prune, or why the pruning has failed.
@@ -34,15 +36,10 @@ type pruningResult struct {
 	failure string
 }
 
-// PruneArchives starts the pruning of a Spec's archives in the background, once after each listing of their storage.
+// PruneArchives starts the pruning of a Spec's archives in the background, once after each listing. The pruning also writes the holds.
 func (r *Reconciler) PruneArchives(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	t := &r.tasksOf(w.SpecID()).pruning
-	if sp.BackupStorage() == "" {
-		t.settled.Store(nil)
-		return
-	}
-
-	listed := w.LastListing(sp.BackupStorage())
+	listed := w.LastListing("")
 	last := t.settled.Load()
 	isDue := !listed.IsZero() && (last == nil || listed.After(last.listed))
 	usesArchive := slices.ContainsFunc(w.Claims, records.GuestClaim.IsLong)
@@ -51,7 +48,7 @@ func (r *Reconciler) PruneArchives(ctx context.Context, sp *spec.Spec, w fleet.S
 	}
 
 	r.start(&t.task, func() time.Duration {
-		if result := r.pruneArchives(r.life, sp, w); result != nil {
+		if result := r.pruneArchives(r.life, t, sp, w); result != nil {
 			t.settled.Store(result)
 		}
 		return 0
@@ -59,40 +56,60 @@ func (r *Reconciler) PruneArchives(ctx context.Context, sp *spec.Spec, w fleet.S
 }
 
 // pruneArchives returns nil if the next check must try again.
-func (r *Reconciler) pruneArchives(ctx context.Context, sp *spec.Spec, w fleet.State) *pruningResult {
-	storage := sp.BackupStorage()
-	if err := r.fleet.ProtectLosses(ctx, r.fleet.Assess(sp, w)); err != nil { // homelab itself does not prune such an archive
-		r.fleet.Log.Warn("protection of an archive not changed", "error", err)
+func (r *Reconciler) pruneArchives(ctx context.Context, t *pruningTask, sp *spec.Spec, w fleet.State) *pruningResult {
+	p, err := r.planPruning(ctx, t, sp, &w)
+	if len(p.GetSteps()) > 0 {
+		r.refreshStorages(ctx, p, &w, maxListAge)
+		p, err = r.planPruning(ctx, t, sp, &w)
 	}
-	held, err := r.fleet.Store.Volumes.Protected(ctx)
-	if err != nil {
+	if err != nil || r.fleet.Assess(sp, w).IsArchiveInUse() {
 		return nil
 	}
 
-	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpPruneArchives, HeldArchives: slices.Collect(maps.Keys(held))}}
-	p := r.planner.Make(sp, w)
-	if len(p.GetSteps()) > 0 {
-		r.fleet.RefreshJobStorage(ctx, sp, &w, maxListAge)
-		p = r.planner.Make(sp, w)
-	}
-
-	isStale := r.fleet.Now().Sub(w.LastListing(storage)) > maxListAge // the storage sleeps
+	isStale := slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { // the storage sleeps
+		return r.fleet.Now().Sub(w.LastListing(s.GetStorage())) > maxListAge
+	})
 	switch {
-	case r.fleet.Assess(sp, w).IsArchiveInUse():
+	case len(p.GetSteps()) == 0 && len(w.Request.Op.Pruning.Uncounted) > 0:
 		return nil
 	case len(p.GetSteps()) == 0, isStale:
-		return &pruningResult{listed: w.LastListing(storage)}
+		return &pruningResult{listed: w.LastListing("")}
 	}
 
 	err = r.runUnattended(ctx, ByPruning, "prune archives", sp, p, w.Request)
-	r.fleet.RefreshJobStorage(ctx, sp, &w, 0)
+	t.lastRun = r.fleet.Now()
+	r.refreshStorages(ctx, p, &w, 0)
 	if _, hasFailed := errors.AsType[stepFailure](err); !hasFailed {
-		return nil // a released archive may be surplus, or another run was in the way
+		return nil // an archive whose hold has ended may be surplus, or another run was in the way
 	}
-	return &pruningResult{listed: w.LastListing(storage), failure: remediation.TextOf(err).WithoutFixes()}
+	return &pruningResult{listed: w.LastListing(""), failure: remediation.TextOf(err).WithoutFixes()}
 }
 
-// requestPruning makes the next check plan the pruning again, because a person's run may have changed a retention.
+// planPruning first counts the files of the new backups, because those may show a loss.
+func (r *Reconciler) planPruning(ctx context.Context, t *pruningTask, sp *spec.Spec, w *fleet.State) (*homelabv1.Plan, error) {
+	uncounted, err := r.fleet.CountFiles(ctx, w)
+	if err != nil {
+		return nil, err
+	}
+
+	request := &assess.PruningRequest{
+		Listed: w.LastListing(""), Uncounted: uncounted, IsSpaceCurrent: r.fleet.Now().Sub(t.lastRun) > maxListAge,
+	}
+	w.Request = fleet.PlanOptions{Op: &assess.Operation{Kind: assess.OpPruneArchives, Pruning: request}}
+	return r.planner.Make(sp, *w), nil
+}
+
+func (r *Reconciler) refreshStorages(ctx context.Context, p *homelabv1.Plan, w *fleet.State, maxAge time.Duration) {
+	refreshed := map[string]bool{}
+	for _, s := range p.GetSteps() {
+		if !refreshed[s.GetStorage()] {
+			refreshed[s.GetStorage()] = true
+			r.fleet.RefreshStorage(ctx, s.GetStorage(), w, maxAge)
+		}
+	}
+}
+
+// requestPruning makes the next check plan the pruning again, because a run may have changed a retention or a hold.
 func (r *Reconciler) requestPruning() {
 	for _, tasks := range r.tasks.Range {
 		if tasks, ok := tasks.(*specTasks); ok {

@@ -100,14 +100,9 @@ func judgeContent(v *homelabv1.VolumeTest) (homelabv1.TestOutcome, string) {
 	return passed, ""
 }
 
-// minLostFiles keeps a small volume from failing when its application removes a few files.
-const minLostFiles = 20
-
 // hasLostFiles reports whether a volume has lost all its files, or most of them.
 func hasLostFiles(v *homelabv1.VolumeTest) bool {
-	left := v.GetContent().GetFiles()
-	lost := expectedFiles(v) - left
-	return lost > left && (left == 0 || lost >= minLostFiles)
+	return IsLoss(Totals{Files: expectedFiles(v)}, Totals{Files: v.GetContent().GetFiles()})
 }
 
 func expectedFiles(v *homelabv1.VolumeTest) int64 {
@@ -117,7 +112,7 @@ func expectedFiles(v *homelabv1.VolumeTest) int64 {
 	return v.GetPassedFiles()
 }
 
-// GoodArchive returns the archive that the results let take the place of the protected one, or nil. Something must have passed in that
+// GoodArchive returns the archive that the results let take the place of the held one, or nil. Something must have passed in that
 // archive, and nothing may be in doubt that has passed before.
 func GoodArchive(results []*homelabv1.VolumeTest) (good *homelabv1.ArchiveTime) {
 	for _, v := range results {
@@ -132,7 +127,7 @@ func GoodArchive(results []*homelabv1.VolumeTest) (good *homelabv1.ArchiveTime) 
 }
 
 // WithResults returns the record after an attempt. A failure lasts until a test has passed. A volume that no backup has yet is not
-// recorded, so that it does not become overdue. good is the archive that is protected from now on, or nil.
+// recorded, so that it does not become overdue. good is the archive that is held from now on, or nil.
 func (t TestHistory) WithResults(results []*homelabv1.VolumeTest, good *homelabv1.ArchiveTime, now time.Time) TestHistory {
 	next := TestHistory{Tried: now, Opened: t.Opened, Good: cmp.Or(good.GetVolid(), t.Good)}
 	for _, v := range results {
@@ -186,6 +181,19 @@ func (t TestHistory) WithAccepted(a Acceptance) TestHistory {
 			v.AcceptedFiles = new(v.GetPassedFiles())
 		} else if hasLostFiles(last) {
 			v.AcceptedFiles = nil
+		}
+	}
+	return t
+}
+
+// WithAcceptedCount returns the record after a person has accepted a loss that the file lists have shown.
+func (t TestHistory) WithAcceptedCount(name string, files int64) TestHistory {
+	t.Volumes = slices.Clone(t.Volumes)
+	for i, last := range t.Volumes {
+		if last.GetName() == name {
+			t.Volumes[i] = proto.CloneOf(last)
+			t.Volumes[i].PassedFiles = files
+			t.Volumes[i].AcceptedFiles = &files
 		}
 	}
 	return t

@@ -143,6 +143,8 @@ type ArchiveList struct {
 	Archives []*homelabv1.Archive `json:"archives,omitempty"`
 	// Damaged are further archives, which count for nothing. Only a list for the planner has them apart.
 	Damaged []*homelabv1.Archive `json:"-"`
+	// Stale are the archives of copies of a VM that are not its guest. Only a list in an assessed state has them apart.
+	Stale []*homelabv1.Archive `json:"-"`
 	// Archived are all VMIDs that had archives at Listed. It is incomplete unless NamesAll is true, as in a list that an earlier release has stored.
 	Archived []int32 `json:"archived,omitempty"`
 	NamesAll bool    `json:"namesAll,omitempty"`
@@ -164,12 +166,15 @@ func (l ArchiveList) Has(volid string) bool {
 	return slices.ContainsFunc(l.Archives, func(a *homelabv1.Archive) bool { return a.GetVolid() == volid })
 }
 
+// All returns the archives, including the damaged and the stale ones.
+func (l ArchiveList) All() []*homelabv1.Archive { return slices.Concat(l.Archives, l.Damaged, l.Stale) }
+
 // Covers reports whether Archives has all archives that a VMID had at Listed.
 func (l ArchiveList) Covers(vmid int32) bool {
 	return slices.Contains(l.VMIDs, vmid) || (l.NamesAll && !slices.Contains(l.Archived, vmid))
 }
 
-// ProtectedArchive is an archive that homelab has protected from pruning. It is released once no reason holds.
+// ProtectedArchive is an archive whose flag f3ac961c or an earlier release has set. The pruning turns it into words in the archive's notes.
 type ProtectedArchive struct {
 	Host  string `json:"host"`
 	Volid string `json:"volid"`

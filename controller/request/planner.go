@@ -89,7 +89,7 @@ func (pl *Planner) WithArchives(ctx context.Context, req Request, w *fleet.State
 		p = pl.Make(req.Spec, *w)
 	}
 	if w.Request.Op.Is(assess.OpBackUp) {
-		pl.fleet.RefreshJobStorage(ctx, req.Spec, w, maxAge) // for the sizes of the last archives
+		pl.fleet.RefreshStorage(ctx, req.Spec.BackupStorage(), w, maxAge) // for the sizes of the last archives
 		return pl.Make(req.Spec, *w)
 	}
 	if isApply && req.Spec.BackupStorage() != "" && pl.fleet.ListJobStorage(ctx, req.Spec, w, p, maxAge) {

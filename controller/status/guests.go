@@ -65,7 +65,11 @@ func Guests(st *assess.State) []*controllerv1.GuestStatus {
 
 		s.Volumes = st.CoverageOf(g.Name)
 		s.SetAside = g.Probe.GetSetAside()
-		s.DataDisks = st.DataDisksOf(g)
+		s.DataDisks = st.ExplainArchives(st.DataDisksOf(g))
+		s.FileLosses = st.FileLossesOf(g)
+		if a := st.FindRecentStaleArchive(g); a != nil {
+			s.StaleArchive = &homelabv1.ArchiveTime{Volid: a.GetVolid(), At: a.GetAt()}
+		}
 		s.Tests = st.TestsOf(g)
 		s.FailedBackup = st.FailedBackupOf(g)
 		s.MissingMounts = missingMounts(g)

@@ -10,6 +10,7 @@ const (
 	volumesKind     = "volumes"
 	archivesPrefix  = "archives/"
 	protectedPrefix = "protected/"
+	historiesPrefix = "backup-histories/"
 	damagedPrefix   = "damaged/"
 )
 
@@ -37,14 +38,34 @@ func (t VolumeTable) PutArchives(ctx context.Context, key string, list records.A
 	return t.db.putJSON(ctx, nil, archivesPrefix+key, list)
 }
 
-// Protected returns the archives that homelab has protected, by volume id.
-func (t VolumeTable) Protected(ctx context.Context) (map[string]records.ProtectedArchive, error) {
-	return t.db.mapJSON[records.ProtectedArchive](ctx, protectedPrefix)
+// DeleteArchives forgets one list.
+func (t VolumeTable) DeleteArchives(ctx context.Context, key string) error {
+	return t.db.deleteKeys(ctx, nil, "forget the archives of "+key, archivesPrefix+key)
 }
 
-// PutProtected records that homelab protects an archive.
-func (t VolumeTable) PutProtected(ctx context.Context, a records.ProtectedArchive) error {
-	return t.db.putJSON(ctx, nil, protectedPrefix+a.Volid, a)
+// Histories returns what is known of the backups of each VM, by its uuid.
+func (t VolumeTable) Histories(ctx context.Context) (map[string]records.BackupHistory, error) {
+	return t.db.mapJSON[records.BackupHistory](ctx, historiesPrefix)
+}
+
+// History returns the history of one VM.
+func (t VolumeTable) History(ctx context.Context, uuid string) (records.BackupHistory, error) {
+	return t.db.getOrZero[records.BackupHistory](ctx, historiesPrefix+uuid)
+}
+
+// PutHistory replaces the history of a VM.
+func (t VolumeTable) PutHistory(ctx context.Context, uuid string, h records.BackupHistory) error {
+	return t.db.putJSON(ctx, nil, historiesPrefix+uuid, h)
+}
+
+// DeleteHistory forgets the history of a VM.
+func (t VolumeTable) DeleteHistory(ctx context.Context, uuid string) error {
+	return t.db.deleteKeys(ctx, nil, "forget the backups of "+uuid, historiesPrefix+uuid)
+}
+
+// Protected returns the archives that an earlier release has protected, by volume id.
+func (t VolumeTable) Protected(ctx context.Context) (map[string]records.ProtectedArchive, error) {
+	return t.db.mapJSON[records.ProtectedArchive](ctx, protectedPrefix)
 }
 
 // DeleteProtected forgets the protection of an archive.

@@ -542,9 +542,9 @@ var Keys = []Key{
 	},
 	{
 		Path: "backups.retention", Form: textForm("retention", "keep-daily=7,keep-monthly=6", backupjob.RetentionPattern),
-		Description: "which archives of that job [homelab keeps](volumes.md#retention). Defaults to the storage's retention, or else to 3 daily " +
-			"and 2 weekly archives", Change: Live,
-		How: "the plan lists the archives that will be deleted",
+		Description: "which archives of that job [homelab keeps](volumes.md#retention). Without it, the last one stays. The first is the " +
+			"storage's, or else 3 daily and 2 weekly archives", Change: Live,
+		How: "a lower one lists the archives that it deletes, and needs `--destroy`",
 	},
 	{
 		Path: "backups.test", Form: oneOf(TestOff, TestWeekly, TestMonthly),

@@ -22,7 +22,6 @@ var interruptedCommands = []struct{ start, command string }{
 	{quickStart, "update photos"},
 	{quickStart, "reboot pve1"},
 	{quickStart, "update-hosts"},
-	{quickStart, "recreate photos"},
 	{quickStart, "new-k3s"},
 	{plainGuests, "move photos"},
 	{plainGuests, "recreate photos"},

@@ -3,6 +3,7 @@ package drivertest
 import (
 	"maps"
 	"slices"
+	"strings"
 
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -27,7 +28,7 @@ var archiveContracts = []contract{
 var manualTag = backupjob.ManualTag(nil)
 
 func (c *caller) backUp(id *homelabv1.Identity) (*homelabv1.VirtualMachine, error) {
-	req := &driverv1.BackUpRequest{Identity: id, Storage: c.w.BackupStorage, NotesTemplate: manualTag.AddTo("")}
+	req := &driverv1.BackUpRequest{Identity: id, Storage: c.w.BackupStorage, NotesTemplate: backupjob.JoinNotes(manualTag.AddTo(""), backupjob.Protected)}
 	return c.w.Driver.BackUp(c.context(), req, discardEvent)
 }
 
@@ -118,6 +119,11 @@ func backUpWithoutDisk(c *caller) {
 	wantEqual(c, "size of scsi1", diskSize(restored, "scsi1"), 0)
 }
 
+func (c *caller) changeArchive(a *homelabv1.Archive, protected bool, words ...string) error {
+	listed := &homelabv1.JudgedArchive{Volid: a.GetVolid(), Words: a.GetWords(), Protected: a.GetProtected()}
+	return c.w.Driver.ChangeArchive(c.context(), &driverv1.ChangeArchiveRequest{Change: &homelabv1.ArchiveChange{Archive: listed, Words: words, Protected: protected}})
+}
+
 func deleteArchive(c *caller) {
 	volid := createAndBackUp(c, Request(c.w, vmid)).GetVolid()
 	remove := func() error {
@@ -126,10 +132,15 @@ func deleteArchive(c *caller) {
 	wantRefused(c, remove(), "protected")
 	wantArchives(c, 1)
 
+	first := wantArchives(c, 1)[0]
 	for _, protected := range []bool{false, true, false, false} {
-		c.check(c.w.Driver.ProtectArchive(c.context(), &driverv1.ProtectArchiveRequest{Archive: volid, Protected: protected}))
-		wantEqual(c, "protected", wantArchives(c, 1)[0].GetProtected(), protected)
+		c.check(c.changeArchive(wantArchives(c, 1)[0], protected, backupjob.Passed))
+		changed := wantArchives(c, 1)[0]
+		wantEqual(c, "protected", changed.GetProtected(), protected)
+		wantEqual(c, "words", strings.Join(changed.GetWords(), " "), backupjob.Passed)
+		wantEqual(c, "notes", changed.GetNotes(), first.GetNotes())
 	}
+	wantRefused(c, c.changeArchive(first, true), "has changed")
 	c.check(remove())
 	wantArchives(c, 0)
 

@@ -81,7 +81,7 @@ func jobPrunes(c *caller) {
 	wantEqual(c, "protected", first.GetProtected(), false)
 	wantEqual(c, "notes", first.GetNotes(), "g-201 "+string(backupjob.JobTag(nil)))
 
-	c.check(c.w.Driver.ProtectArchive(c.context(), &driverv1.ProtectArchiveRequest{Archive: first.GetVolid(), Protected: true}))
+	c.check(c.changeArchive(first, true))
 	c.w.RunJobs()
 	second := wantArchives(c, 2)[0]
 

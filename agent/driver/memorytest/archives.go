@@ -66,16 +66,19 @@ func (d *hostDriver) DeleteArchive(ctx context.Context, req *driverv1.DeleteArch
 	})
 }
 
-// ProtectArchive implements driver.Optional.
-func (d *hostDriver) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error {
-	call, err := args.ProtectBackup(d.host.Name, req.GetArchive(), req.GetProtected())
-	if err != nil {
-		return err
-	}
+// ChangeArchive implements driver.Optional.
+func (d *hostDriver) ChangeArchive(ctx context.Context, req *driverv1.ChangeArchiveRequest) error {
+	change := req.GetChange()
+	call := args.ChangeBackup(d.host.Name, change, backupjob.JoinNotes(change.GetArchive().GetNotes(), change.GetWords()...))
+	return d.changeArchive(ctx, call, change.GetArchive().GetVolid(), discardEvent, func(a *Archive) error {
+		notes, err := backupjob.ChangeNotes(a.Notes, a.Protected, change)
+		if err != nil {
+			return err
+		}
 
-	return d.changeArchive(ctx, call, req.GetArchive(), discardEvent, func(a *Archive) error {
-		if a.Protected != req.GetProtected() {
-			d.host.site.setProtection(a, req.GetProtected(), ByProduct, d.host)
+		a.Notes = notes
+		if a.Protected != change.GetProtected() {
+			d.host.site.setProtection(a, change.GetProtected(), ByProduct, d.host)
 		}
 		return nil
 	})
@@ -118,7 +121,8 @@ func (d *hostDriver) BackUp(ctx context.Context, req *driverv1.BackUpRequest, re
 			return err
 		}
 
-		b := backup{vmids: call.VMIDs(), storage: req.GetStorage(), notesTemplate: req.GetNotesTemplate(), retention: backupjob.KeepAll, protects: true}
+		b := backup{vmids: call.VMIDs(), storage: req.GetStorage(), notesTemplate: req.GetNotesTemplate(), retention: backupjob.KeepAll}
+		b.protects = slices.Contains(call.Args, "--protected")
 		return s.runAfterDelay(ctx, backupTask, call, func(t *task) error { return asRefusal(b.run(t)) })
 	})
 	if err != nil {

@@ -231,7 +231,8 @@ func (t *task) cloneTemplate(template *VM, slot string, req *driverv1.CreateRequ
 	options := maps.Clone(template.config.Main.Keys)
 	maps.Copy(options, map[string]string{
 		"name": req.GetHardware().GetName(), "description": req.GetIdentity().GetMark(), "smbios1": "uuid=" + uuid.NewString(),
-		slot: withVolume(options[slot], id), "template": "", "lock": "",
+		"vmgenid": h.site.newGenerationID(),
+		slot:      withVolume(options[slot], id), "template": "", "lock": "",
 	})
 	return h.setOptions(v, options)
 }

@@ -123,9 +123,8 @@ func (a *Archive) describe() *homelabv1.Archive {
 		listed.Bytes += disk.Size / 64
 	}
 
-	if firstLine, _, _ := strings.Cut(a.Notes, "\n"); backupjob.HasAnyTag(firstLine) {
-		listed.Notes = strings.TrimSpace(a.Notes)
-	}
+	listed.Vmgenid = a.VM.config.GenerationID()
+	backupjob.SetNotes(listed, a.Notes)
 	return listed
 }
 

@@ -74,6 +74,7 @@ func (t *task) restore(vmid int32, want *homelabv1.VmRestore) error {
 		volumes[slot].Content = saved.Content
 	}
 	v.config = restoredConfig(a.VM, volumes, want)
+	v.config.Main.Keys["vmgenid"] = h.site.newGenerationID()
 	v.RestoredFrom = a
 	v.GuestAgent = a.VM.GuestAgent
 	h.saveConfig(v)

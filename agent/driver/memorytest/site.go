@@ -28,6 +28,8 @@ const (
 // Site is a set of hosts with one NAS. Its mutex guards the site and all that it refers to. The caller of a method of Site, Host or VM
 // must hold the mutex, and no such method blocks. Only the methods of a driver lock the mutex themselves.
 type Site struct {
+	generationIDs int // the number of vmgenids that were assigned
+
 	sync.Mutex
 
 	Timing Timing

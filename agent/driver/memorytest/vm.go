@@ -245,3 +245,9 @@ func (h *Host) destroy(v *VM, by Actor, purge bool) {
 		h.removeFromJobs(v.VMID, by)
 	}
 }
+
+// newGenerationID returns the vmgenid for a VM that is cloned or restored.
+func (s *Site) newGenerationID() string {
+	s.generationIDs++
+	return fmt.Sprintf("00000000-0000-4000-8000-%012x", s.generationIDs)
+}

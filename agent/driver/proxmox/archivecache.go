@@ -19,7 +19,12 @@ type archiveCache struct {
 	changed bool
 }
 
-func cacheKey(b parse.ListedBackup) string { return fmt.Sprint(b.Volid, " ", b.Began, " ", b.Size) }
+// cacheVersion is raised when an entry gets a further field, so that each archive is read again once.
+const cacheVersion = "2 "
+
+func cacheKey(b parse.ListedBackup) string {
+	return fmt.Sprint(cacheVersion, b.Volid, " ", b.Began, " ", b.Size)
+}
 
 // openArchiveCache reads the cache of a storage, and drops the archives that the storage no longer lists.
 func (d *Driver) openArchiveCache(storage string, listed []parse.ListedBackup) *archiveCache {

@@ -88,15 +88,12 @@ func (d *Driver) describeArchive(ctx context.Context, s parse.StorageConfig, b p
 
 	a := proto.CloneOf(content)
 	a.Protected = b.Protected != 0
-	if !backupjob.HasAnyTag(b.Notes) {
-		return a
-	}
+	backupjob.SetNotes(a, b.Notes)
 
 	// A listing has only the first line, and a person may have added another.
-	a.Notes = strings.TrimSpace(b.Notes)
-	if s.Path != "" {
+	if a.GetNotes() != "" && s.Path != "" {
 		notes, _ := d.host.ReadStorageFile(s, "backup", parse.VolumeName(b.Volid)+".notes", maxNotesBytes) // without notes, the archive is not ours
-		a.Notes = strings.TrimSpace(strings.ToValidUTF8(string(notes), "?"))
+		a.Notes, _ = backupjob.SplitNotes(strings.ToValidUTF8(string(notes), "?"))
 	}
 	return a
 }
@@ -115,6 +112,7 @@ func (d *Driver) readArchive(ctx context.Context, s parse.StorageConfig, b parse
 	config := parse.VM([]byte(out.Stdout))
 	a.At = timestamppb.New(d.correctTimeZone(s, b))
 	a.Uuid = config.UUID()
+	a.Vmgenid = config.GenerationID()
 	a.Mark = config.Mark()
 	a.Name = config.Name()
 	a.Disks = parse.SavedDisks(out.Stdout)
@@ -153,5 +151,34 @@ func (d *Driver) DeleteArchive(ctx context.Context, req *driverv1.DeleteArchiveR
 	if err == nil && !strings.Contains(out.Stdout, "Removed volume") {
 		return errdefs.Errorf(errdefs.ErrRefused, "%s: %s", call.Command(), out.Reason())
 	}
+	return err
+}
+
+// ChangeArchive implements driver.Optional.
+func (d *Driver) ChangeArchive(ctx context.Context, req *driverv1.ChangeArchiveRequest) error {
+	members, err := d.host.Members()
+	if err != nil {
+		return err
+	}
+	change := req.GetChange()
+	read, err := args.ReadBackup(members.NodeName, change.GetArchive().GetVolid())
+	if err != nil {
+		return err
+	}
+
+	out, err := d.programs.Run(ctx, read, nil, discardEvent)
+	if err != nil {
+		return err
+	}
+	notes, isProtected, err := parse.BackupAttributes(out.Stdout)
+	if err != nil {
+		return err
+	}
+	notes, err = backupjob.ChangeNotes(notes, isProtected, change)
+	if err != nil {
+		return err
+	}
+
+	_, err = d.programs.Run(ctx, args.ChangeBackup(members.NodeName, change, notes), nil, discardEvent)
 	return err
 }

@@ -55,18 +55,3 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 	}
 	return errors.Join(errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid), removeErr)
 }
-
-// ProtectArchive implements driver.Optional.
-func (d *Driver) ProtectArchive(ctx context.Context, req *driverv1.ProtectArchiveRequest) error {
-	members, err := d.host.Members()
-	if err != nil {
-		return err
-	}
-	call, err := args.ProtectBackup(members.NodeName, req.GetArchive(), req.GetProtected())
-	if err != nil {
-		return err
-	}
-
-	_, err = d.programs.Run(ctx, call, nil, discardEvent)
-	return err
-}

@@ -34,8 +34,6 @@ func TestBackUpSavesOnlyOurVMAndPrunesNothing(t *testing.T) {
 	remove := func() error {
 		return d.DeleteArchive(t.Context(), &driverv1.DeleteArchiveRequest{Archive: "local:backup/" + filepath.Base(archives[1])}, ignoreEvents)
 	}
-	wantRefused(t, remove(), "protected")
-	expect.NoError(t, "ProtectArchive", d.ProtectArchive(t.Context(), &driverv1.ProtectArchiveRequest{Archive: "local:backup/" + filepath.Base(archives[1])}))
 	expect.NoError(t, "DeleteArchive", remove())
 	left, _ := filepath.Glob(h.path("var/lib/vz/dump/*"))
 	expect.DeepEqual(t, "files", left, archives[:1])

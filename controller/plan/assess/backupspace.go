@@ -3,6 +3,7 @@ package assess
 import (
 	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
@@ -85,19 +86,21 @@ func (s jobStorage) nextArchiveBytes(g *Guest) int64 {
 	return bytes
 }
 
-// EstimateSpace returns the bytes of one backup of all guests of the job, and the least free space of its storages. free is
-// negative if unknown. A Proxmox Backup Server stores only the changes of further backups.
-func (j *BackupJob) EstimateSpace(st *State) (each, free int64, storesChanges bool) {
+// EstimateSpace returns the bytes of one backup of all guests of the job, those of all its archives, and the least free space of its
+// storages. free is negative if unknown. all is 0 without a limit, and on a Proxmox Backup Server, which stores only changes.
+func (j *BackupJob) EstimateSpace(st *State) (each, all, free int64) {
 	free = -1
 	for _, g := range j.Guests {
 		s := j.storageOf(st, g)
 		each += s.nextArchiveBytes(g)
-		storesChanges = s.isBackupServer()
+		if limit := j.Retention().Limit(); limit > 0 && !s.isBackupServer() {
+			all += st.countCopies(g, limit) * s.nextArchiveBytes(g)
+		}
 		if bytes, total := s.space(); total > 0 && (free < 0 || bytes < free) {
 			free = bytes
 		}
 	}
-	return each, free, storesChanges
+	return each, all, free
 }
 
 // backupServerReserve is the part of a Proxmox Backup Server that must be free, because the size of its next backup is unknown.
@@ -135,24 +138,47 @@ func (st *State) BackupSpace() (all []*homelabv1.BackupSpace) {
 	}
 
 	for _, j := range st.BackupJobs(Outlook{}) {
-		for _, own := range j.OwnArchives(st, nil) {
+		for _, own := range j.OwnArchives(st) {
 			s := j.storageOf(st, own.Guest)
 			limit := j.RecordedRetention().Limit()
 			if space := byKey[s.key]; space != nil && limit > 0 && !s.isBackupServer() {
-				addRetention(space, own, limit, s.nextArchiveBytes(own.Guest))
+				st.addRetention(space, own, limit, s.nextArchiveBytes(own.Guest))
 			}
 		}
 	}
 	return all
 }
 
-// addRetention adds the space that a guest's archives will need. homelab prunes after the job, so one more than the limit must fit.
-func addRetention(space *homelabv1.BackupSpace, own PrunableArchives, limit int, each int64) {
-	space.FullCopiesBytes += int64(limit) * each
-	space.RetentionBytes += int64(limit+1) * each
-	for _, a := range own.Counted {
+// addRetention adds the space that a guest's archives will need beyond what they have.
+func (st *State) addRetention(space *homelabv1.BackupSpace, own PrunableArchives, limit int, each int64) {
+	copies := st.countCopies(own.Guest, limit)
+	space.FullCopiesBytes += (copies - 1) * each
+	space.RetentionBytes += copies * each
+	for _, a := range slices.Concat(own.Counted, own.Held) {
 		space.RetentionBytes -= a.GetBytes()
 	}
+}
+
+// countCopies returns how many archives of a guest its storage must have room for: those of the retention, the held ones, and the one that
+// is being written, because homelab prunes after the job.
+func (st *State) countCopies(g *Guest, limit int) int64 {
+	copies := int64(limit) + 1
+	willPass := st.Spec.TimeBetweenTests() > 0 && (len(g.Want.DataDisks) > 0 || len(st.DataToTest(g)) > 0)
+	for _, h := range st.holdsOf(g) {
+		copies++
+		willPass = willPass && !h.passed
+	}
+	if willPass {
+		copies++
+	}
+	return copies
+}
+
+// LacksRoomForJob reports whether the next backups do not fit on a storage.
+func (st *State) LacksRoomForJob(storage string) bool {
+	return slices.ContainsFunc(st.BackupSpace(), func(s *homelabv1.BackupSpace) bool {
+		return s.GetStorage() == storage && s.GetNeededBytes() > s.GetFreeBytes()
+	})
 }
 
 // CheckRoomForBackups refuses manual backups of some guests if the next run of the jobs would no longer fit.

@@ -18,6 +18,7 @@ func (st *State) Handovers() (all []*homelabv1.JobHandover) {
 		handover := st.newHandover(j.Host, j.Present)
 		for _, g := range j.Guests {
 			handover.Risk = cmp.Or(handover.GetRisk(), j.whyProxmoxMustNotPrune(st, g))
+			j.addHeldArchives(st, g, handover)
 		}
 		all = append(all, handover)
 	}
@@ -33,11 +34,22 @@ func (st *State) Handovers() (all []*homelabv1.JobHandover) {
 	return all
 }
 
+// addHeldArchives adds the archives that need the flag, because Proxmox ignores a hold.
+func (j *BackupJob) addHeldArchives(st *State, g *Guest, handover *homelabv1.JobHandover) {
+	for _, a := range st.archivesOf(g) {
+		h, isHeld := st.holdsOf(g)[a.GetVolid()]
+		if isHeld && a.list.Storage == j.Want.GetStorage() && !a.GetProtected() && a.GetNotes() != "" {
+			handover.Held[a.GetVolid()] = backupjob.JoinNotes(a.GetNotes(), st.describeWanted(g, a, h, true).GetWords()...)
+		}
+	}
+}
+
 // newHandover returns the job with its recorded retention, and the hosts that share the job.
 func (st *State) newHandover(h *inventory.Host, job *homelabv1.BackupJob) *homelabv1.JobHandover {
 	record, _ := backupjob.ParseComment(job.GetComment())
 	record.HandedOver = true
 	handover := &homelabv1.JobHandover{Job: &homelabv1.BackupJob{Id: job.GetId(), Retention: record.Retention, Comment: record.String()}}
+	handover.Held = map[string]string{}
 
 	cluster := h.Seen.Observation.GetPveClusterName()
 	for _, other := range st.Fleet.SortedHosts {

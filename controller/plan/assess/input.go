@@ -39,7 +39,9 @@ type Desired struct {
 	// Volumes is the last result of State.Volumes. Archives has the backups of VMs, by the keys of records.BackupStorages.
 	Volumes  records.Volumes
 	Archives map[string]records.ArchiveList
-	// Protected are the archives that homelab protects from pruning, by volume id. They are read only after a recovery.
+	// BackupHistories has the history of each VM, by its uuid.
+	BackupHistories map[string]records.BackupHistory
+	// Protected are the archives that an earlier release has protected, by volume id.
 	Protected map[string]records.ProtectedArchive
 	// JobSalt makes the ID of the Spec's backup job, and the tags of its archives, unique to the fleet.
 	JobSalt []byte

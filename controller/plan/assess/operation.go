@@ -117,8 +117,8 @@ type Operation struct {
 	Owner string `json:"-"`
 	// Everyone is true if a person asked for all guests, and did not name those in Guests.
 	Everyone bool `json:"everyone,omitempty"`
-	// HeldArchives has, for OpPruneArchives, the volume ids that homelab protects for a restore or a test.
-	HeldArchives []string `json:"-"`
+	// Pruning is set for OpPruneArchives, which is never stored.
+	Pruning *PruningRequest `json:"-"`
 	// Files is set for OpRestoreFiles, which is never a goal.
 	Files *FilesRequest `json:"-"`
 	// Archives is set for OpTest and OpBackUp, which are never stored.

@@ -13,13 +13,17 @@ import (
 	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// The newest manual archives of a guest stay protected for a while.
-const (
-	ManualArchivesKept  = 3
-	ManualArchivePeriod = 14 * 24 * time.Hour
-)
+// PruningRequest is what the controller knows beside its records when it prunes.
+type PruningRequest struct {
+	// Listed is the time of the latest listing whose new backups were counted. Uncounted are the uuids for which that has not ended.
+	Listed    time.Time
+	Uncounted []string
+	// IsSpaceCurrent is false shortly after a pruning, while Proxmox may still report the earlier free space.
+	IsSpaceCurrent bool
+}
 
 // clockSlack is how far in the future an archive may have begun. A later one has a wrong date, and must push no other archive out.
 const clockSlack = time.Hour
@@ -55,42 +59,47 @@ type PrunableArchives struct {
 	Guest *Guest
 	// Host lists the archives.
 	Host *inventory.Host
-	// Counted are the archives that the retention applies to. Released are the manual ones whose protection has expired.
-	Counted, Released []*homelabv1.Archive
+	// Listed is when the host has listed them, or zero if they are unknown.
+	Listed time.Time
+	// Counted are the archives that the retention applies to, and Held those that stay beside it.
+	Counted, Held []*homelabv1.Archive
+	// Stale are the archives of a stale copy except for its newest, which may have the last hours before its host died.
+	Stale []*homelabv1.Archive
 }
 
-// OwnArchives returns the archives of each guest of the job, as the last list has them. held are the volume ids that must stay for
-// other reasons.
-func (j *BackupJob) OwnArchives(st *State, held []string) (all []PrunableArchives) {
+// OwnArchives returns the archives of each guest of the job, as the last list has them.
+func (j *BackupJob) OwnArchives(st *State) (all []PrunableArchives) {
 	for _, g := range j.Guests {
 		if len(st.Fleet.Ours[g.Name]) > 1 || j.IsTagCopied(st, g) { // the archives of two VMs or two jobs would look alike
 			continue
 		}
-		all = append(all, j.sortArchives(st, g, slices.Concat(held, st.ArchivesWithLosses(g))))
+		all = append(all, j.sortArchives(st, g))
 	}
 	return all
 }
 
-func (j *BackupJob) sortArchives(st *State, g *Guest, held []string) PrunableArchives {
+func (j *BackupJob) sortArchives(st *State, g *Guest) PrunableArchives {
 	own := PrunableArchives{Guest: g, Host: j.hostOf(g)}
 	storage := j.storageOf(st, g)
-	manual := 0
-	for _, a := range storage.archives(g.VMID) {
-		age := st.Now.Sub(a.GetAt().AsTime())
-		from := st.originOf(a, g, storage)
-		if from == byBackupCreate {
-			manual++
-		}
+	if storage.list.Failure == "" && storage.list.Covers(g.VMID) {
+		own.Listed = storage.list.Listed
+	}
 
+	for _, a := range storage.archives(g.VMID) {
+		_, isHeld := st.holdsOf(g)[a.GetVolid()]
 		switch {
-		case from == notProven, age < -clockSlack, slices.Contains(held, a.GetVolid()):
-		case from == byBackupCreate && manual <= ManualArchivesKept && age < ManualArchivePeriod:
-		case from == byBackupCreate && a.GetProtected():
-			own.Released = append(own.Released, a)
+		case st.originOf(a, g, storage) == notProven && !j.convertsArchive(st, g, a), a.GetAt().AsTime().Sub(st.Now) > clockSlack:
+		case isHeld, slices.ContainsFunc(st.wordsOf(a), backupjob.IsHold): // a hold that has ended is taken from the notes first
+			own.Held = append(own.Held, a)
 		case backupjob.IsPrunable(a):
 			own.Counted = append(own.Counted, a)
 		}
 	}
+
+	stale := xslices.Filter(storage.list.Stale, func(a *homelabv1.Archive) bool {
+		return st.originOf(a, g, storage) == byJob && backupjob.IsPrunable(a)
+	})
+	own.Stale = stale[min(1, len(stale)):]
 	return own
 }
 
@@ -126,25 +135,18 @@ func (j *BackupJob) otherJobsOf(g *Guest) (jobs []*homelabv1.BackupJob) {
 	return jobs
 }
 
-// ArchivesWithLosses returns the volume id of the newest archive with each volume that a guest has lost, and with its lost VM.
-func (st *State) ArchivesWithLosses(g *Guest) (volids []string) {
-	for _, v := range st.Losses(g) {
-		if volid := v.GetBackup().GetArchive().GetVolid(); volid != "" {
-			volids = append(volids, volid)
+// FindHostWithArchive returns a host that can change an archive, and whose last listing has it. It prefers the guest's own host.
+func (st *State) FindHostWithArchive(g *Guest, volid string) *inventory.Host {
+	for _, h := range slices.Concat([]*inventory.Host{g.Host}, st.Fleet.SortedHosts) {
+		if h == nil || h.Obs == nil || h.Blocked.Blocks() {
+			continue
 		}
-	}
-	return volids
-}
-
-// FindHostWithArchive returns a reachable host whose last listing has an archive, or "".
-func (st *State) FindHostWithArchive(volid string) string {
-	for _, h := range st.Fleet.SortedHosts {
 		list := backupStorage(st, h, parse.Storage(volid)).list
-		if h.Obs != nil && list.Failure == "" && list.Has(volid) {
-			return h.Name
+		if list.Failure == "" && slices.ContainsFunc(list.All(), func(a *homelabv1.Archive) bool { return a.GetVolid() == volid }) {
+			return h
 		}
 	}
-	return ""
+	return nil
 }
 
 // IsArchiveInUse reports whether a run has a long step, or Proxmox restores a VM on any host.
@@ -217,7 +219,7 @@ func (st *State) isUnpruned(a *homelabv1.Archive, s jobStorage, hasNewer bool) b
 		return true
 	}
 
-	isNeeded := (!hasNewer && a.GetVmid() == g.VMID) || g.VM == nil || slices.Contains(st.ArchivesWithLosses(g), a.GetVolid())
+	isNeeded := (!hasNewer && a.GetVmid() == g.VMID) || g.VM == nil || st.holdsOf(g)[a.GetVolid()] != (hold{})
 	return !isNeeded && st.originOf(a, g, s) == notProven && !st.isPrunedByProxmox(g, a)
 }
 

@@ -79,6 +79,7 @@ type State struct {
 	blockedUpdates func() []BlockedUpdate
 	coverage       func() judgedVolumes
 	retiredVMs     func() []PlaceholderVM
+	holds          map[*Guest]map[string]hold    // for holdsOf
 	storageSites   map[storageOfHost]storageSite // for locateStorage
 	services       map[*inventory.Host][]Service // for ServicesOf
 
@@ -99,6 +100,8 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
 	st.coverage = sync.OnceValue(func() judgedVolumes { return judgeVolumes(st) })
 	st.retiredVMs = sync.OnceValue(st.RetiredVMs)
+	st.Desired.Archives = st.separateStaleArchives()
+	st.holds = map[*Guest]map[string]hold{}
 	st.storageSites = map[storageOfHost]storageSite{}
 	st.services = map[*inventory.Host][]Service{}
 

@@ -141,12 +141,9 @@ func findFolderStart(st *State, g *Guest, seen *homelabv1.FolderDisk) time.Time 
 	}
 
 	// The disks of a restored VM came from its archive.
-	for _, list := range st.Desired.Archives {
-		for _, a := range list.Archives {
-			if before := a.GetAt().AsTime().Add(-time.Second); st.Desired.Protected[a.GetVolid()].RestoredUUID == g.UUID && before.Before(start) {
-				start = before
-			}
-		}
+	source := st.Desired.BackupHistories[g.UUID].RestoredFrom
+	if before := source.Add(-time.Second); !source.IsZero() && before.Before(start) {
+		start = before
 	}
 	return start
 }

@@ -29,7 +29,8 @@ func testArchives(p *planner, req *assess.ArchiveRequest) {
 
 		accepted := req.AcceptanceFor(g.Name)
 		d := newTest(p, g, g.Record.Tests.WithAccepted(accepted))
-		if len(d.Tests) == 0 {
+		acceptLosses(p, &d, accepted)
+		if len(d.Tests)+len(d.AcceptedLosses) == 0 {
 			continue
 		}
 		if reason := p.CheckMayClaim(g, homelabv1.Action_ACTION_TEST); reason.Blocks() {
@@ -43,6 +44,23 @@ func testArchives(p *planner, req *assess.ArchiveRequest) {
 		d.Needs = before
 		before = []*Decision{p.add(d)}
 		noteTest(p, d, accepted)
+	}
+}
+
+// acceptLosses adds the accepted losses to a test. If nothing else is accepted, no archive need be read.
+func acceptLosses(p *planner, d *Decision, accepted records.Acceptance) {
+	for _, loss := range p.FileLossesOf(d.Guest) {
+		if accepted.All || slices.Contains(accepted.Volumes, loss.GetName()) {
+			d.AcceptedLosses = append(d.AcceptedLosses, loss)
+			p.note(d.Guest, blocker.Warning(loss.GetName()+" is accepted, although "+words.DescribeLoss(loss)+"; "+
+				parse.VolumeName(loss.GetHeld().GetVolid())+" may then be pruned"))
+		}
+	}
+
+	if len(d.AcceptedLosses) > 0 && !slices.ContainsFunc(d.Guest.Record.Tests.Volumes, accepted.Covers) {
+		d.Reason = "accepts the loss, and reads no archive"
+		d.Files = &homelabv1.FileRestore{}
+		d.Tests = nil
 	}
 }
 

@@ -260,6 +260,8 @@ type Details struct {
 	ArchivePruning     *homelabv1.ArchivePruning
 	Files              *homelabv1.FileRestore
 	Tests              []*homelabv1.VolumeTest
+	AcceptedLosses     []*homelabv1.FileLoss
+	ProtectsArchive    bool
 	VMRestore          *homelabv1.VmRestore
 	EarlierVMRestore   *homelabv1.VmRestore
 }

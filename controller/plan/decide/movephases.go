@@ -77,7 +77,7 @@ func advanceMove(p *planner, g *assess.Guest) blocker.Reason {
 
 	storage := p.Spec.BackupStorage()
 	p.add(Decision{Guest: g, Kind: BackUp, Cause: SpecChanged, Reason: "to " + storage + ", for the move to " + g.Target.Name, Details: Details{
-		Host: g.Host, Storage: storage, MoveTo: g.Target,
+		Host: g.Host, Storage: storage, MoveTo: g.Target, ProtectsArchive: p.IsPrunedByOthers(storage),
 	}})
 	return blocker.Reason{}
 }

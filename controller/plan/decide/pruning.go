@@ -1,7 +1,9 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -9,13 +11,33 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
-// pruneArchives deletes the surplus archives that homelab has made, and releases the manual ones that are due. An archive stays if the
-// recorded retention or the Spec's keeps it, because the apply of a higher retention may not have reached the job.
+// storageOfHost is where a step prunes.
+type storageOfHost struct {
+	host    *inventory.Host
+	storage string
+}
+
+// prunings collects the steps of a pruning.
+type prunings map[storageOfHost]*homelabv1.ArchivePruning
+
+func (all prunings) at(host *inventory.Host, storage string) *homelabv1.ArchivePruning {
+	key := storageOfHost{host, storage}
+	if all[key] == nil {
+		all[key] = &homelabv1.ArchivePruning{Storage: storage}
+	}
+	return all[key]
+}
+
+// pruneArchives writes the holds into the notes, and deletes the surplus archives that homelab has made.
 func pruneArchives(p *planner, op assess.Operation) {
-	if p.Desired.Recovered || p.Desired.Paused != "" || p.Spec.BackupStorage() == "" {
+	if p.Desired.Recovered || p.Desired.Paused != "" {
 		return
 	}
 	if p.IsArchiveInUse() {
@@ -23,56 +45,77 @@ func pruneArchives(p *planner, op assess.Operation) {
 		return
 	}
 
+	req := cmp.Or(op.Pruning, &assess.PruningRequest{Listed: p.Now})
+	all := prunings{}
+	deletes := addDeletions(p, req, all)
+	needsRoom := req.IsSpaceCurrent && len(deletes) == 0 && p.LacksRoomForJob(p.Spec.BackupStorage())
+	for _, g := range p.Guests {
+		for _, c := range p.ArchiveChanges(g, !needsRoom) {
+			volid := c.GetArchive().GetVolid()
+			mustWait := backupjob.EndsHold(c) && slices.Contains(req.Uncounted, g.UUID)
+			if h := p.FindHostWithArchive(g, volid); h != nil && !mustWait && !slices.Contains(deletes, volid) {
+				pruning := all.at(h, parse.Storage(volid))
+				pruning.Changes = append(pruning.Changes, c)
+			}
+		}
+	}
+
+	for _, key := range slices.SortedFunc(maps.Keys(all), compareStorages) {
+		pruning := all[key]
+		ends := xslices.Filter(pruning.GetChanges(), backupjob.EndsHold)
+		pruning.Changes = slices.Concat(xslices.Without(pruning.GetChanges(), backupjob.EndsHold), ends)
+		p.add(Decision{Kind: PruneArchives, Cause: Cleanup, Reason: describePruning(pruning), Host: key.host, ArchivePruning: pruning})
+	}
+}
+
+func compareStorages(a, b storageOfHost) int {
+	return cmp.Or(cmp.Compare(a.host.Name, b.host.Name), cmp.Compare(a.storage, b.storage))
+}
+
+// addDeletions returns the volume ids that it has added. An archive stays if the recorded retention or the Spec's keeps it, because the
+// apply of a higher retention may not have reached the job.
+func addDeletions(p *planner, req *assess.PruningRequest, all prunings) (volids []string) {
 	for _, j := range p.BackupJobs(assess.Outlook{}) {
-		if j.Unusable.Blocks() {
+		if j.Unusable.Blocks() || j.RecordedRetention().Limit() == 0 {
 			continue
 		}
 
-		byHost := map[*inventory.Host]*homelabv1.ArchivePruning{}
-		for _, own := range j.OwnArchives(p.State, op.HeldArchives) {
-			if byHost[own.Host] == nil {
-				byHost[own.Host] = &homelabv1.ArchivePruning{Storage: j.Want.GetStorage()}
+		for _, own := range j.OwnArchives(p.State) {
+			surplus := slices.Concat(own.Surplus(p.Now.Location(), j.RecordedRetention(), j.Retention()), own.Stale)
+			mayShowLoss := slices.Contains(req.Uncounted, own.Guest.UUID) || own.Listed.After(req.Listed)
+			if len(surplus) == 0 || mayShowLoss || own.Host.Blocked.Blocks() {
+				continue
 			}
-			addSurplus(byHost[own.Host], own, own.Surplus(p.Now.Location(), j.RecordedRetention(), j.Retention()))
-		}
 
-		for _, h := range p.Fleet.SortedHosts {
-			if pruning := byHost[h]; len(pruning.GetDeletes())+len(pruning.GetReleases()) > 0 && !h.Blocked.Blocks() {
-				p.add(Decision{Kind: PruneArchives, Cause: Cleanup, Reason: describePruning(pruning, j), Host: h, ArchivePruning: pruning})
+			pruning := all.at(own.Host, j.Want.GetStorage())
+			for _, a := range slices.Concat(own.Counted, own.Stale) {
+				if slices.Contains(surplus, a) {
+					pruning.Deletes = append(pruning.Deletes, assess.AsJudged(a))
+					volids = append(volids, a.GetVolid())
+				} else {
+					pruning.Keeps = append(pruning.Keeps, assess.AsJudged(a))
+				}
 			}
 		}
 	}
+	return volids
 }
 
-// addSurplus adds a guest's archives to what a step does.
-func addSurplus(pruning *homelabv1.ArchivePruning, own assess.PrunableArchives, surplus []*homelabv1.Archive) {
-	for _, a := range own.Released {
-		pruning.Releases = append(pruning.Releases, asJudged(a))
-	}
-	if len(surplus) == 0 {
-		return
-	}
-
-	for _, a := range own.Counted {
-		if slices.Contains(surplus, a) {
-			pruning.Deletes = append(pruning.Deletes, asJudged(a))
-		} else {
-			pruning.Keeps = append(pruning.Keeps, asJudged(a))
-		}
-	}
-}
-
-func asJudged(a *homelabv1.Archive) *homelabv1.JudgedArchive {
-	return &homelabv1.JudgedArchive{Volid: a.GetVolid(), Vmid: a.GetVmid(), Mark: a.GetMark(), Notes: a.GetNotes()}
-}
-
-func describePruning(pruning *homelabv1.ArchivePruning, j *assess.BackupJob) string {
+func describePruning(pruning *homelabv1.ArchivePruning) string {
 	var parts []string
 	if n := len(pruning.GetDeletes()); n > 0 {
-		parts = append(parts, fmt.Sprintf("deletes %d, to keep %s of each guest", n, j.RecordedRetention()))
+		parts = append(parts, fmt.Sprintf("deletes %d that the retention does not keep", n))
 	}
-	if n := len(pruning.GetReleases()); n > 0 {
-		parts = append(parts, fmt.Sprintf("ends the protection of %d that were made by hand", n))
+	for _, c := range pruning.GetChanges() {
+		text := "ends the hold on "
+		if len(c.GetWords()) > 0 {
+			text = "writes " + strings.Join(c.GetWords(), " ") + " to "
+		}
+		text += parse.VolumeName(c.GetArchive().GetVolid())
+		if c.GetArchive().GetProtected() && !c.GetProtected() {
+			text += ", and clears the protection that homelab had set"
+		}
+		parts = append(parts, text)
 	}
 	return strings.Join(parts, "; ")
 }
@@ -94,23 +137,34 @@ func noteRetention(p *planner, j *assess.BackupJob) {
 				remediation.Manual("remove the tag from that job's notes in Proxmox")))
 		}
 	}
-	if j.Retention() != j.RecordedRetention() || p.Desired.Recovered {
-		warnOfSurplus(p, j)
-	}
+	noteLowering(p, j)
 }
 
-// warnOfSurplus names the archives that homelab will delete after the apply.
-func warnOfSurplus(p *planner, j *assess.BackupJob) {
-	lines := ""
-	for _, own := range j.OwnArchives(p.State, nil) {
-		for _, a := range own.Surplus(p.Now.Location(), j.Retention()) {
-			lines += "\n  " + a.GetVolid()
-		}
-	}
-	if lines == "" {
+// noteLowering names the archives that a lower retention deletes, and refuses that retention without a confirmation.
+func noteLowering(p *planner, j *assess.BackupJob) {
+	l := j.Lowering
+	if len(l.Deletes)+len(l.Unknown) == 0 {
 		return
 	}
 
-	text := fmt.Sprintf("homelab will delete these archives, to keep %s of each guest:%s", j.Retention(), lines)
-	p.noteHost(j.Host.Name, blocker.Warning(text).With(p.EditKeyFix("backups.retention", "to keep more, raise backups.retention")))
+	text := fmt.Sprintf("to keep %s of each guest, homelab deletes", l.To)
+	for _, volid := range l.Deletes {
+		text += "\n  " + volid
+	}
+	if len(l.Unknown) > 0 {
+		text += "\n  an unknown number of archives of " + human.Abbreviate(l.Unknown, maxJobNames) + ", because the storage could not be listed"
+	}
+	if len(l.Unconfirmed) == 0 {
+		p.noteHost(j.Host.Name, blocker.Warning(text))
+		return
+	}
+
+	reason := blocker.Refused(fmt.Sprintf("the job keeps %s for now; ", j.Retention())+text).With(
+		p.SetKeyFix("to keep them", "backups.retention", l.Keeping),
+		withDestroyFlags(remediation.Apply.To(""), "to delete them", l.Unconfirmed...))
+	if p.Desired.Cluster.GetRestoring() != "" || p.Desired.Operation != nil { // the job must not fail a restore or an adoption
+		reason = reason.As(blocker.Warning)
+	}
+	reason.Cause = homelabv1.Cause_CAUSE_RETENTION_STAYS
+	p.noteHost(j.Host.Name, reason)
 }

@@ -28,6 +28,7 @@ func backUpGuests(p *planner, req *assess.ArchiveRequest) {
 		}
 
 		d := p.add(Decision{Guest: g, Kind: BackUp, Cause: Requested, Reason: "to " + storage, Host: h, Storage: storage, Needs: before[h]})
+		d.ProtectsArchive = p.IsPrunedByOthers(storage)
 		before[h] = []*Decision{d}
 	}
 }

@@ -128,7 +128,8 @@ func clusterVMIDs(h *Host) []*homelabv1.ClusterVmid {
 
 func observeVM(vm *VM) *homelabv1.VirtualMachine {
 	v := &homelabv1.VirtualMachine{
-		Vmid: vm.VMID, Name: vm.Name, Uuid: vm.UUID, Mark: vm.Mark, Power: vm.Power, Lock: vm.Lock, Protection: vm.Protection,
+		Vmgenid: vm.Vmgenid,
+		Vmid:    vm.VMID, Name: vm.Name, Uuid: vm.UUID, Mark: vm.Mark, Power: vm.Power, Lock: vm.Lock, Protection: vm.Protection,
 		HaManaged: vm.HA, MemoryBytes: vm.Memory, Cpus: vm.Hardware.GetCpus(), HalfBuilt: vm.HalfBuilt, Onboot: vm.OnBoot, Readable: Yes(),
 		Template: vm.Template, LinkedClone: vm.Base != 0,
 		GuestAgent: factOf(vm.Booted && !vm.Unreachable, "mute"), Snapshots: slices.Clone(vm.Snapshots), Tags: slices.Clone(vm.Hardware.GetTags()),

@@ -102,6 +102,7 @@ type VM struct {
 	FailsVerify      bool
 	VMID             int32
 	Name, UUID, Mark string
+	Vmgenid          string
 	Guest            string // the guest that it truly is; empty for someone else's
 	Ours             bool   // true for a template that we created
 	Template         bool

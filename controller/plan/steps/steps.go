@@ -69,12 +69,14 @@ var recipes = map[decide.Kind]func(*chain){
 	decide.BackUp: func(c *chain) {
 		s := c.addNext(c.draftStep(c.Host, homelabv1.Action_ACTION_BACK_UP, c.Reason))
 		s.Storage = c.Storage
+		s.ProtectsArchive = c.ProtectsArchive
 		markMove(c, s)
 	},
 	decide.Test: func(c *chain) {
 		s := c.addStep(homelabv1.Action_ACTION_TEST, c.Reason)
 		s.Files = c.Files
 		s.Tests = c.Tests
+		s.AcceptedLosses = c.AcceptedLosses
 	},
 	decide.CopyFiles:   func(c *chain) { c.addStep(homelabv1.Action_ACTION_COPY_FILES, c.Reason).Files = c.Files },
 	decide.SwapFiles:   func(c *chain) { c.addStep(homelabv1.Action_ACTION_SWAP_FILES, c.Reason).Files = c.Files },
@@ -116,14 +118,15 @@ func oneStepRecipe(do homelabv1.Action) func(*chain) {
 
 func backupJobRecipe(do homelabv1.Action) func(*chain) {
 	return func(c *chain) {
-		c.add(&homelabv1.Step{Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, BackupJob: c.BackupJob})
+		c.add(&homelabv1.Step{Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, BackupJob: c.BackupJob, Pruning: c.ArchivePruning})
 	}
 }
 
 func pruneArchives(c *chain) {
 	const do = homelabv1.Action_ACTION_PRUNE_ARCHIVES
 	c.add(&homelabv1.Step{
-		Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, Storage: c.ArchivePruning.GetStorage(), Pruning: c.ArchivePruning,
+		Id: action.Verb(do) + "/" + c.Host.Name + "/" + c.ArchivePruning.GetStorage(), Action: do, Host: c.Host.Name, Reason: c.Reason,
+		Storage: c.ArchivePruning.GetStorage(), Pruning: c.ArchivePruning,
 	})
 }
 

@@ -262,6 +262,71 @@ func (TestOutcome) EnumDescriptor() ([]byte, []int) {
 	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{3}
 }
 
+// KeptFor says why an archive is kept.
+type KeptFor int32
+
+const (
+	// The reason is not known.
+	KeptFor_KEPT_FOR_UNSPECIFIED KeptFor = 0
+	// A retention applies to it.
+	KeptFor_KEPT_FOR_RETENTION KeptFor = 1
+	// It is the newest archive that has passed a test.
+	KeptFor_KEPT_FOR_TEST KeptFor = 2
+	// It has files that later archives lack.
+	KeptFor_KEPT_FOR_LOSS KeptFor = 3
+	// It is one of the latest archives of hlctl backup create.
+	KeptFor_KEPT_FOR_MANUAL KeptFor = 4
+	// A person has protected it, has changed its notes, or has made it.
+	KeptFor_KEPT_FOR_OWNER KeptFor = 5
+)
+
+// Enum value maps for KeptFor.
+var (
+	KeptFor_name = map[int32]string{
+		0: "KEPT_FOR_UNSPECIFIED",
+		1: "KEPT_FOR_RETENTION",
+		2: "KEPT_FOR_TEST",
+		3: "KEPT_FOR_LOSS",
+		4: "KEPT_FOR_MANUAL",
+		5: "KEPT_FOR_OWNER",
+	}
+	KeptFor_value = map[string]int32{
+		"KEPT_FOR_UNSPECIFIED": 0,
+		"KEPT_FOR_RETENTION":   1,
+		"KEPT_FOR_TEST":        2,
+		"KEPT_FOR_LOSS":        3,
+		"KEPT_FOR_MANUAL":      4,
+		"KEPT_FOR_OWNER":       5,
+	}
+)
+
+func (x KeptFor) Enum() *KeptFor {
+	p := new(KeptFor)
+	*p = x
+	return p
+}
+
+func (x KeptFor) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (KeptFor) Descriptor() protoreflect.EnumDescriptor {
+	return file_homelab_v1_backup_proto_enumTypes[4].Descriptor()
+}
+
+func (KeptFor) Type() protoreflect.EnumType {
+	return &file_homelab_v1_backup_proto_enumTypes[4]
+}
+
+func (x KeptFor) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use KeptFor.Descriptor instead.
+func (KeptFor) EnumDescriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{4}
+}
+
 // BackupPlace is an off-site destination for backups of the fleet, as a host reaches it. One of folder, s3_url and
 // storage is set.
 type BackupPlace struct {
@@ -419,7 +484,11 @@ type Archive struct {
 	// Its notes, if their first line has a tag of homelab. A Proxmox Backup Server lists only that line.
 	Notes string `protobuf:"bytes,12,opt,name=notes,proto3" json:"notes,omitempty"`
 	// The saved VM's name.
-	Name          string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
+	Name string `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`
+	// The words that homelab has added to the first line of its notes, sorted. The field notes lacks them.
+	Words []string `protobuf:"bytes,60,rep,name=words,proto3" json:"words,omitempty"`
+	// The saved VM's vmgenid; empty if it had none.
+	Vmgenid       string `protobuf:"bytes,61,opt,name=vmgenid,proto3" json:"vmgenid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,6 +614,20 @@ func (x *Archive) GetName() string {
 	return ""
 }
 
+func (x *Archive) GetWords() []string {
+	if x != nil {
+		return x.Words
+	}
+	return nil
+}
+
+func (x *Archive) GetVmgenid() string {
+	if x != nil {
+		return x.Vmgenid
+	}
+	return ""
+}
+
 // ArchivePruning is what one step does with the archives on a storage. The step is refused if the storage lists any of them
 // differently.
 type ArchivePruning struct {
@@ -553,10 +636,10 @@ type ArchivePruning struct {
 	Storage string `protobuf:"bytes,1,opt,name=storage,proto3" json:"storage,omitempty"`
 	// The archives to delete.
 	Deletes []*JudgedArchive `protobuf:"bytes,2,rep,name=deletes,proto3" json:"deletes,omitempty"`
-	// The archives whose protection ends.
-	Releases []*JudgedArchive `protobuf:"bytes,3,rep,name=releases,proto3" json:"releases,omitempty"`
 	// The archives that the retention keeps in place of the deleted ones.
-	Keeps         []*JudgedArchive `protobuf:"bytes,4,rep,name=keeps,proto3" json:"keeps,omitempty"`
+	Keeps []*JudgedArchive `protobuf:"bytes,4,rep,name=keeps,proto3" json:"keeps,omitempty"`
+	// The archives whose notes or protection change before any deletion. Those that gain a hold come first.
+	Changes       []*ArchiveChange `protobuf:"bytes,60,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,16 +688,16 @@ func (x *ArchivePruning) GetDeletes() []*JudgedArchive {
 	return nil
 }
 
-func (x *ArchivePruning) GetReleases() []*JudgedArchive {
+func (x *ArchivePruning) GetKeeps() []*JudgedArchive {
 	if x != nil {
-		return x.Releases
+		return x.Keeps
 	}
 	return nil
 }
 
-func (x *ArchivePruning) GetKeeps() []*JudgedArchive {
+func (x *ArchivePruning) GetChanges() []*ArchiveChange {
 	if x != nil {
-		return x.Keeps
+		return x.Changes
 	}
 	return nil
 }
@@ -629,7 +712,11 @@ type JudgedArchive struct {
 	// The saved VM's ownership marker.
 	Mark string `protobuf:"bytes,3,opt,name=mark,proto3" json:"mark,omitempty"`
 	// Its notes.
-	Notes         string `protobuf:"bytes,4,opt,name=notes,proto3" json:"notes,omitempty"`
+	Notes string `protobuf:"bytes,4,opt,name=notes,proto3" json:"notes,omitempty"`
+	// homelab's words in its notes.
+	Words []string `protobuf:"bytes,60,rep,name=words,proto3" json:"words,omitempty"`
+	// Whether it is protected.
+	Protected     bool `protobuf:"varint,61,opt,name=protected,proto3" json:"protected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -690,6 +777,20 @@ func (x *JudgedArchive) GetNotes() string {
 		return x.Notes
 	}
 	return ""
+}
+
+func (x *JudgedArchive) GetWords() []string {
+	if x != nil {
+		return x.Words
+	}
+	return nil
+}
+
+func (x *JudgedArchive) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
 }
 
 // VmRestore says how a lost VM is restored.
@@ -981,7 +1082,9 @@ type JobHandover struct {
 	// The hosts of the fleet that have the job.
 	Hosts []string `protobuf:"bytes,2,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	// Why Proxmox could then delete an archive that is not homelab's; empty if it could not.
-	Risk          string `protobuf:"bytes,3,opt,name=risk,proto3" json:"risk,omitempty"`
+	Risk string `protobuf:"bytes,3,opt,name=risk,proto3" json:"risk,omitempty"`
+	// The notes of the held archives, which must be protected first, by volume id.
+	Held          map[string]string `protobuf:"bytes,60,rep,name=held,proto3" json:"held,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1035,6 +1138,13 @@ func (x *JobHandover) GetRisk() string {
 		return x.Risk
 	}
 	return ""
+}
+
+func (x *JobHandover) GetHeld() map[string]string {
+	if x != nil {
+		return x.Held
+	}
+	return nil
 }
 
 // UnprunedArchive is an archive of a present or a deleted guest that no retention deletes.
@@ -1588,7 +1698,11 @@ type ArchiveTime struct {
 	// Its volume id.
 	Volid string `protobuf:"bytes,1,opt,name=volid,proto3" json:"volid,omitempty"`
 	// When the backup began.
-	At            *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	At *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
+	// Why the archive is kept, in the status of a volume.
+	KeptFor KeptFor `protobuf:"varint,60,opt,name=kept_for,json=keptFor,proto3,enum=homelab.v1.KeptFor" json:"kept_for,omitempty"`
+	// Whether hlctl backup create or a move has made it, in the status of a volume.
+	Manual        bool `protobuf:"varint,61,opt,name=manual,proto3" json:"manual,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1635,6 +1749,20 @@ func (x *ArchiveTime) GetAt() *timestamppb.Timestamp {
 		return x.At
 	}
 	return nil
+}
+
+func (x *ArchiveTime) GetKeptFor() KeptFor {
+	if x != nil {
+		return x.KeptFor
+	}
+	return KeptFor_KEPT_FOR_UNSPECIFIED
+}
+
+func (x *ArchiveTime) GetManual() bool {
+	if x != nil {
+		return x.Manual
+	}
+	return false
 }
 
 // FileRestore is what one step of a restore of files does in one guest.
@@ -2145,6 +2273,225 @@ func (x *RestoreTarget) GetDatabases() []string {
 	return nil
 }
 
+// ArchiveChange changes the notes and the protection of an archive.
+type ArchiveChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The archive as it was listed.
+	Archive *JudgedArchive `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
+	// All of homelab's words afterwards.
+	Words []string `protobuf:"bytes,2,rep,name=words,proto3" json:"words,omitempty"`
+	// Whether it is protected afterwards.
+	Protected bool `protobuf:"varint,3,opt,name=protected,proto3" json:"protected,omitempty"`
+	// The tag that its notes get in place of any other; empty to leave that.
+	Tag           string `protobuf:"bytes,4,opt,name=tag,proto3" json:"tag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ArchiveChange) Reset() {
+	*x = ArchiveChange{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ArchiveChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ArchiveChange) ProtoMessage() {}
+
+func (x *ArchiveChange) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ArchiveChange.ProtoReflect.Descriptor instead.
+func (*ArchiveChange) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ArchiveChange) GetArchive() *JudgedArchive {
+	if x != nil {
+		return x.Archive
+	}
+	return nil
+}
+
+func (x *ArchiveChange) GetWords() []string {
+	if x != nil {
+		return x.Words
+	}
+	return nil
+}
+
+func (x *ArchiveChange) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+func (x *ArchiveChange) GetTag() string {
+	if x != nil {
+		return x.Tag
+	}
+	return ""
+}
+
+// FileTotals says how much a folder has.
+type FileTotals struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The number of regular files.
+	Files int64 `protobuf:"varint,1,opt,name=files,proto3" json:"files,omitempty"`
+	// The sum of their sizes.
+	Bytes         int64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileTotals) Reset() {
+	*x = FileTotals{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileTotals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileTotals) ProtoMessage() {}
+
+func (x *FileTotals) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileTotals.ProtoReflect.Descriptor instead.
+func (*FileTotals) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *FileTotals) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *FileTotals) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// FileLoss says that the backups of a volume lack most of the files that earlier ones have.
+type FileLoss struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The volume, as a restore names it.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// What the volume had.
+	Had *FileTotals `protobuf:"bytes,2,opt,name=had,proto3" json:"had,omitempty"`
+	// What the first backup after the loss has.
+	Left *FileTotals `protobuf:"bytes,3,opt,name=left,proto3" json:"left,omitempty"`
+	// When that backup began.
+	Noticed *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=noticed,proto3" json:"noticed,omitempty"`
+	// The archive that is held.
+	Held *ArchiveTime `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
+	// The volume's folder in the guest.
+	Folder        string `protobuf:"bytes,6,opt,name=folder,proto3" json:"folder,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileLoss) Reset() {
+	*x = FileLoss{}
+	mi := &file_homelab_v1_backup_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileLoss) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileLoss) ProtoMessage() {}
+
+func (x *FileLoss) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_backup_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileLoss.ProtoReflect.Descriptor instead.
+func (*FileLoss) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_backup_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *FileLoss) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FileLoss) GetHad() *FileTotals {
+	if x != nil {
+		return x.Had
+	}
+	return nil
+}
+
+func (x *FileLoss) GetLeft() *FileTotals {
+	if x != nil {
+		return x.Left
+	}
+	return nil
+}
+
+func (x *FileLoss) GetNoticed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Noticed
+	}
+	return nil
+}
+
+func (x *FileLoss) GetHeld() *ArchiveTime {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+func (x *FileLoss) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
 var File_homelab_v1_backup_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_backup_proto_rawDesc = "" +
@@ -2159,7 +2506,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"BackupFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xb4\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xe4\x03\n" +
 	"\aArchive\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12*\n" +
@@ -2177,21 +2524,25 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\vhost_access\x18\v \x03(\tR\n" +
 	"hostAccess\x12\x14\n" +
 	"\x05notes\x18\f \x01(\tR\x05notes\x12\x12\n" +
-	"\x04name\x18\r \x01(\tR\x04name\x1a8\n" +
+	"\x04name\x18\r \x01(\tR\x04name\x12\x14\n" +
+	"\x05words\x18< \x03(\tR\x05words\x12\x18\n" +
+	"\avmgenid\x18= \x01(\tR\avmgenid\x1a8\n" +
 	"\n" +
 	"DisksEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd5\x01\n" +
 	"\x0eArchivePruning\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x123\n" +
-	"\adeletes\x18\x02 \x03(\v2\x19.homelab.v1.JudgedArchiveR\adeletes\x125\n" +
-	"\breleases\x18\x03 \x03(\v2\x19.homelab.v1.JudgedArchiveR\breleases\x12/\n" +
-	"\x05keeps\x18\x04 \x03(\v2\x19.homelab.v1.JudgedArchiveR\x05keeps\"c\n" +
+	"\adeletes\x18\x02 \x03(\v2\x19.homelab.v1.JudgedArchiveR\adeletes\x12/\n" +
+	"\x05keeps\x18\x04 \x03(\v2\x19.homelab.v1.JudgedArchiveR\x05keeps\x123\n" +
+	"\achanges\x18< \x03(\v2\x19.homelab.v1.ArchiveChangeR\achangesJ\x04\b\x03\x10\x04R\breleases\"\x97\x01\n" +
 	"\rJudgedArchive\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04mark\x18\x03 \x01(\tR\x04mark\x12\x14\n" +
-	"\x05notes\x18\x04 \x01(\tR\x05notes\"\xb4\x01\n" +
+	"\x05notes\x18\x04 \x01(\tR\x05notes\x12\x14\n" +
+	"\x05words\x18< \x03(\tR\x05words\x12\x1c\n" +
+	"\tprotected\x18= \x01(\bR\tprotected\"\xb4\x01\n" +
 	"\tVmRestore\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x12\n" +
 	"\x04mark\x18\x02 \x01(\tR\x04mark\x12\x1f\n" +
@@ -2220,11 +2571,15 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\tformer_id\x18\x0f \x01(\tR\bformerId\x12\x1f\n" +
 	"\vmount_point\x18\x10 \x01(\tR\n" +
 	"mountPoint\x12#\n" +
-	"\rleaving_vmids\x18\x11 \x03(\x05R\fleavingVmids\"`\n" +
+	"\rleaving_vmids\x18\x11 \x03(\x05R\fleavingVmids\"\xd0\x01\n" +
 	"\vJobHandover\x12'\n" +
 	"\x03job\x18\x01 \x01(\v2\x15.homelab.v1.BackupJobR\x03job\x12\x14\n" +
 	"\x05hosts\x18\x02 \x03(\tR\x05hosts\x12\x12\n" +
-	"\x04risk\x18\x03 \x01(\tR\x04risk\"Q\n" +
+	"\x04risk\x18\x03 \x01(\tR\x04risk\x125\n" +
+	"\x04held\x18< \x03(\v2!.homelab.v1.JobHandover.HeldEntryR\x04held\x1a7\n" +
+	"\tHeldEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Q\n" +
 	"\x0fUnprunedArchive\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x14\n" +
@@ -2272,10 +2627,12 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\tBackupAge\x12\x18\n" +
 	"\astorage\x18\x01 \x01(\tR\astorage\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
-	"\aoverdue\x18\x03 \x01(\bR\aoverdue\"O\n" +
+	"\aoverdue\x18\x03 \x01(\bR\aoverdue\"\x97\x01\n" +
 	"\vArchiveTime\x12\x14\n" +
 	"\x05volid\x18\x01 \x01(\tR\x05volid\x12*\n" +
-	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"\xaf\x01\n" +
+	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12.\n" +
+	"\bkept_for\x18< \x01(\x0e2\x13.homelab.v1.KeptForR\akeptFor\x12\x16\n" +
+	"\x06manual\x18= \x01(\bR\x06manual\"\xaf\x01\n" +
 	"\vFileRestore\x123\n" +
 	"\atargets\x18\x01 \x03(\v2\x19.homelab.v1.RestoreTargetR\atargets\x12\x18\n" +
 	"\aarchive\x18\x02 \x01(\tR\aarchive\x12\x12\n" +
@@ -2328,7 +2685,23 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x05entry\x18\b \x01(\tR\x05entry\x12'\n" +
 	"\x0fearlier_archive\x18\t \x01(\tR\x0eearlierArchive\x12\x1c\n" +
 	"\tdatabases\x18\n" +
-	" \x03(\tR\tdatabases*\x94\x01\n" +
+	" \x03(\tR\tdatabases\"\x8a\x01\n" +
+	"\rArchiveChange\x123\n" +
+	"\aarchive\x18\x01 \x01(\v2\x19.homelab.v1.JudgedArchiveR\aarchive\x12\x14\n" +
+	"\x05words\x18\x02 \x03(\tR\x05words\x12\x1c\n" +
+	"\tprotected\x18\x03 \x01(\bR\tprotected\x12\x10\n" +
+	"\x03tag\x18\x04 \x01(\tR\x03tag\"8\n" +
+	"\n" +
+	"FileTotals\x12\x14\n" +
+	"\x05files\x18\x01 \x01(\x03R\x05files\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xef\x01\n" +
+	"\bFileLoss\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
+	"\x03had\x18\x02 \x01(\v2\x16.homelab.v1.FileTotalsR\x03had\x12*\n" +
+	"\x04left\x18\x03 \x01(\v2\x16.homelab.v1.FileTotalsR\x04left\x124\n" +
+	"\anoticed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\anoticed\x12+\n" +
+	"\x04held\x18\x05 \x01(\v2\x17.homelab.v1.ArchiveTimeR\x04held\x12\x16\n" +
+	"\x06folder\x18\x06 \x01(\tR\x06folder*\x94\x01\n" +
 	"\x0fBackupSelection\x12 \n" +
 	"\x1cBACKUP_SELECTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19BACKUP_SELECTION_SELECTED\x10\x01\x12!\n" +
@@ -2352,7 +2725,14 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x18TEST_OUTCOME_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13TEST_OUTCOME_PASSED\x10\x01\x12\x17\n" +
 	"\x13TEST_OUTCOME_FAILED\x10\x02\x12\x1b\n" +
-	"\x17TEST_OUTCOME_NOT_TESTED\x10\x03B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x17TEST_OUTCOME_NOT_TESTED\x10\x03*\x8a\x01\n" +
+	"\aKeptFor\x12\x18\n" +
+	"\x14KEPT_FOR_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12KEPT_FOR_RETENTION\x10\x01\x12\x11\n" +
+	"\rKEPT_FOR_TEST\x10\x02\x12\x11\n" +
+	"\rKEPT_FOR_LOSS\x10\x03\x12\x13\n" +
+	"\x0fKEPT_FOR_MANUAL\x10\x04\x12\x12\n" +
+	"\x0eKEPT_FOR_OWNER\x10\x05B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_backup_proto_rawDescOnce sync.Once
@@ -2366,69 +2746,81 @@ func file_homelab_v1_backup_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_backup_proto_rawDescData
 }
 
-var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_homelab_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_homelab_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_homelab_v1_backup_proto_goTypes = []any{
 	(BackupSelection)(0),          // 0: homelab.v1.BackupSelection
 	(Coverage)(0),                 // 1: homelab.v1.Coverage
 	(FilesPlace)(0),               // 2: homelab.v1.FilesPlace
 	(TestOutcome)(0),              // 3: homelab.v1.TestOutcome
-	(*BackupPlace)(nil),           // 4: homelab.v1.BackupPlace
-	(*BackupFile)(nil),            // 5: homelab.v1.BackupFile
-	(*Archive)(nil),               // 6: homelab.v1.Archive
-	(*ArchivePruning)(nil),        // 7: homelab.v1.ArchivePruning
-	(*JudgedArchive)(nil),         // 8: homelab.v1.JudgedArchive
-	(*VmRestore)(nil),             // 9: homelab.v1.VmRestore
-	(*BackupJob)(nil),             // 10: homelab.v1.BackupJob
-	(*JobHandover)(nil),           // 11: homelab.v1.JobHandover
-	(*UnprunedArchive)(nil),       // 12: homelab.v1.UnprunedArchive
-	(*BackupSpace)(nil),           // 13: homelab.v1.BackupSpace
-	(*VolumeBackup)(nil),          // 14: homelab.v1.VolumeBackup
-	(*VolumeStatus)(nil),          // 15: homelab.v1.VolumeStatus
-	(*BackupAge)(nil),             // 16: homelab.v1.BackupAge
-	(*ArchiveTime)(nil),           // 17: homelab.v1.ArchiveTime
-	(*FileRestore)(nil),           // 18: homelab.v1.FileRestore
-	(*VolumeContent)(nil),         // 19: homelab.v1.VolumeContent
-	(*VolumeTest)(nil),            // 20: homelab.v1.VolumeTest
-	(*RestoreTarget)(nil),         // 21: homelab.v1.RestoreTarget
-	nil,                           // 22: homelab.v1.Archive.DisksEntry
-	nil,                           // 23: homelab.v1.VolumeTest.OutcomesEntry
-	(*timestamppb.Timestamp)(nil), // 24: google.protobuf.Timestamp
-	(*DiskMount)(nil),             // 25: homelab.v1.DiskMount
+	(KeptFor)(0),                  // 4: homelab.v1.KeptFor
+	(*BackupPlace)(nil),           // 5: homelab.v1.BackupPlace
+	(*BackupFile)(nil),            // 6: homelab.v1.BackupFile
+	(*Archive)(nil),               // 7: homelab.v1.Archive
+	(*ArchivePruning)(nil),        // 8: homelab.v1.ArchivePruning
+	(*JudgedArchive)(nil),         // 9: homelab.v1.JudgedArchive
+	(*VmRestore)(nil),             // 10: homelab.v1.VmRestore
+	(*BackupJob)(nil),             // 11: homelab.v1.BackupJob
+	(*JobHandover)(nil),           // 12: homelab.v1.JobHandover
+	(*UnprunedArchive)(nil),       // 13: homelab.v1.UnprunedArchive
+	(*BackupSpace)(nil),           // 14: homelab.v1.BackupSpace
+	(*VolumeBackup)(nil),          // 15: homelab.v1.VolumeBackup
+	(*VolumeStatus)(nil),          // 16: homelab.v1.VolumeStatus
+	(*BackupAge)(nil),             // 17: homelab.v1.BackupAge
+	(*ArchiveTime)(nil),           // 18: homelab.v1.ArchiveTime
+	(*FileRestore)(nil),           // 19: homelab.v1.FileRestore
+	(*VolumeContent)(nil),         // 20: homelab.v1.VolumeContent
+	(*VolumeTest)(nil),            // 21: homelab.v1.VolumeTest
+	(*RestoreTarget)(nil),         // 22: homelab.v1.RestoreTarget
+	(*ArchiveChange)(nil),         // 23: homelab.v1.ArchiveChange
+	(*FileTotals)(nil),            // 24: homelab.v1.FileTotals
+	(*FileLoss)(nil),              // 25: homelab.v1.FileLoss
+	nil,                           // 26: homelab.v1.Archive.DisksEntry
+	nil,                           // 27: homelab.v1.JobHandover.HeldEntry
+	nil,                           // 28: homelab.v1.VolumeTest.OutcomesEntry
+	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
+	(*DiskMount)(nil),             // 30: homelab.v1.DiskMount
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
-	24, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
-	22, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
-	8,  // 2: homelab.v1.ArchivePruning.deletes:type_name -> homelab.v1.JudgedArchive
-	8,  // 3: homelab.v1.ArchivePruning.releases:type_name -> homelab.v1.JudgedArchive
-	8,  // 4: homelab.v1.ArchivePruning.keeps:type_name -> homelab.v1.JudgedArchive
-	10, // 5: homelab.v1.JobHandover.job:type_name -> homelab.v1.BackupJob
-	6,  // 6: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
-	24, // 7: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
-	1,  // 8: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
-	14, // 9: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
-	14, // 10: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
-	16, // 11: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
-	25, // 12: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
-	2,  // 13: homelab.v1.VolumeStatus.place:type_name -> homelab.v1.FilesPlace
-	0,  // 14: homelab.v1.VolumeStatus.selection:type_name -> homelab.v1.BackupSelection
-	17, // 15: homelab.v1.VolumeStatus.archives:type_name -> homelab.v1.ArchiveTime
-	24, // 16: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
-	24, // 17: homelab.v1.ArchiveTime.at:type_name -> google.protobuf.Timestamp
-	21, // 18: homelab.v1.FileRestore.targets:type_name -> homelab.v1.RestoreTarget
-	3,  // 19: homelab.v1.VolumeTest.outcome:type_name -> homelab.v1.TestOutcome
-	17, // 20: homelab.v1.VolumeTest.archive:type_name -> homelab.v1.ArchiveTime
-	19, // 21: homelab.v1.VolumeTest.content:type_name -> homelab.v1.VolumeContent
-	24, // 22: homelab.v1.VolumeTest.since:type_name -> google.protobuf.Timestamp
-	24, // 23: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
-	17, // 24: homelab.v1.VolumeTest.good:type_name -> homelab.v1.ArchiveTime
-	23, // 25: homelab.v1.VolumeTest.outcomes:type_name -> homelab.v1.VolumeTest.OutcomesEntry
-	3,  // 26: homelab.v1.VolumeTest.OutcomesEntry.value:type_name -> homelab.v1.TestOutcome
-	27, // [27:27] is the sub-list for method output_type
-	27, // [27:27] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	29, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
+	26, // 1: homelab.v1.Archive.disks:type_name -> homelab.v1.Archive.DisksEntry
+	9,  // 2: homelab.v1.ArchivePruning.deletes:type_name -> homelab.v1.JudgedArchive
+	9,  // 3: homelab.v1.ArchivePruning.keeps:type_name -> homelab.v1.JudgedArchive
+	23, // 4: homelab.v1.ArchivePruning.changes:type_name -> homelab.v1.ArchiveChange
+	11, // 5: homelab.v1.JobHandover.job:type_name -> homelab.v1.BackupJob
+	27, // 6: homelab.v1.JobHandover.held:type_name -> homelab.v1.JobHandover.HeldEntry
+	7,  // 7: homelab.v1.VolumeBackup.archive:type_name -> homelab.v1.Archive
+	29, // 8: homelab.v1.VolumeBackup.listed:type_name -> google.protobuf.Timestamp
+	1,  // 9: homelab.v1.VolumeStatus.coverage:type_name -> homelab.v1.Coverage
+	15, // 10: homelab.v1.VolumeStatus.backup:type_name -> homelab.v1.VolumeBackup
+	15, // 11: homelab.v1.VolumeStatus.off_host:type_name -> homelab.v1.VolumeBackup
+	17, // 12: homelab.v1.VolumeStatus.age:type_name -> homelab.v1.BackupAge
+	30, // 13: homelab.v1.VolumeStatus.usage:type_name -> homelab.v1.DiskMount
+	2,  // 14: homelab.v1.VolumeStatus.place:type_name -> homelab.v1.FilesPlace
+	0,  // 15: homelab.v1.VolumeStatus.selection:type_name -> homelab.v1.BackupSelection
+	18, // 16: homelab.v1.VolumeStatus.archives:type_name -> homelab.v1.ArchiveTime
+	29, // 17: homelab.v1.BackupAge.at:type_name -> google.protobuf.Timestamp
+	29, // 18: homelab.v1.ArchiveTime.at:type_name -> google.protobuf.Timestamp
+	4,  // 19: homelab.v1.ArchiveTime.kept_for:type_name -> homelab.v1.KeptFor
+	22, // 20: homelab.v1.FileRestore.targets:type_name -> homelab.v1.RestoreTarget
+	3,  // 21: homelab.v1.VolumeTest.outcome:type_name -> homelab.v1.TestOutcome
+	18, // 22: homelab.v1.VolumeTest.archive:type_name -> homelab.v1.ArchiveTime
+	20, // 23: homelab.v1.VolumeTest.content:type_name -> homelab.v1.VolumeContent
+	29, // 24: homelab.v1.VolumeTest.since:type_name -> google.protobuf.Timestamp
+	29, // 25: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
+	18, // 26: homelab.v1.VolumeTest.good:type_name -> homelab.v1.ArchiveTime
+	28, // 27: homelab.v1.VolumeTest.outcomes:type_name -> homelab.v1.VolumeTest.OutcomesEntry
+	9,  // 28: homelab.v1.ArchiveChange.archive:type_name -> homelab.v1.JudgedArchive
+	24, // 29: homelab.v1.FileLoss.had:type_name -> homelab.v1.FileTotals
+	24, // 30: homelab.v1.FileLoss.left:type_name -> homelab.v1.FileTotals
+	29, // 31: homelab.v1.FileLoss.noticed:type_name -> google.protobuf.Timestamp
+	18, // 32: homelab.v1.FileLoss.held:type_name -> homelab.v1.ArchiveTime
+	3,  // 33: homelab.v1.VolumeTest.OutcomesEntry.value:type_name -> homelab.v1.TestOutcome
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -2443,8 +2835,8 @@ func file_homelab_v1_backup_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_backup_proto_rawDesc), len(file_homelab_v1_backup_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   20,
+			NumEnums:      5,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

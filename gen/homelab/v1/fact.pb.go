@@ -118,6 +118,8 @@ const (
 	Cause_CAUSE_STANDING Cause = 620
 	// The snapshot cannot be restored, whatever the state of the hosts and guests.
 	Cause_CAUSE_SNAPSHOT_UNUSABLE Cause = 750
+	// The former retention stays, because a lower one needs a confirmation.
+	Cause_CAUSE_RETENTION_STAYS Cause = 1160
 	// The question timed out. If the fact is no, a run still asks again before it acts on that.
 	Cause_CAUSE_NO_ANSWER Cause = 760
 	// The plan adopts a restored VM. A second stage then returns the guest to service.
@@ -135,29 +137,30 @@ const (
 // Enum value maps for Cause.
 var (
 	Cause_name = map[int32]string{
-		0:   "CAUSE_UNSPECIFIED",
-		1:   "CAUSE_OTHER",
-		2:   "CAUSE_CLOUD_INIT_FAILED",
-		3:   "CAUSE_WRONG_ADDRESS",
-		4:   "CAUSE_KUBELET_SILENT",
-		5:   "CAUSE_HOST_SILENT",
-		6:   "CAUSE_NOTHING_TO_DO",
-		7:   "CAUSE_ANOTHER_FIRST",
-		8:   "CAUSE_K3S_DEAD",
-		9:   "CAUSE_DISK_FULL",
-		10:  "CAUSE_CERTIFICATES_EXPIRED",
-		11:  "CAUSE_CLOCK_WRONG",
-		40:  "CAUSE_ETCD_FULL",
-		60:  "CAUSE_NO_CNI",
-		70:  "CAUSE_OTHER_CLUSTER",
-		620: "CAUSE_STANDING",
-		750: "CAUSE_SNAPSHOT_UNUSABLE",
-		760: "CAUSE_NO_ANSWER",
-		780: "CAUSE_RESTORED",
-		781: "CAUSE_HAS_BACKUP",
-		810: "CAUSE_VERSION_REFUSED",
-		950: "CAUSE_UNMOUNTS_CLAIMS",
-		960: "CAUSE_ASSUMED_LOSS",
+		0:    "CAUSE_UNSPECIFIED",
+		1:    "CAUSE_OTHER",
+		2:    "CAUSE_CLOUD_INIT_FAILED",
+		3:    "CAUSE_WRONG_ADDRESS",
+		4:    "CAUSE_KUBELET_SILENT",
+		5:    "CAUSE_HOST_SILENT",
+		6:    "CAUSE_NOTHING_TO_DO",
+		7:    "CAUSE_ANOTHER_FIRST",
+		8:    "CAUSE_K3S_DEAD",
+		9:    "CAUSE_DISK_FULL",
+		10:   "CAUSE_CERTIFICATES_EXPIRED",
+		11:   "CAUSE_CLOCK_WRONG",
+		40:   "CAUSE_ETCD_FULL",
+		60:   "CAUSE_NO_CNI",
+		70:   "CAUSE_OTHER_CLUSTER",
+		620:  "CAUSE_STANDING",
+		750:  "CAUSE_SNAPSHOT_UNUSABLE",
+		1160: "CAUSE_RETENTION_STAYS",
+		760:  "CAUSE_NO_ANSWER",
+		780:  "CAUSE_RESTORED",
+		781:  "CAUSE_HAS_BACKUP",
+		810:  "CAUSE_VERSION_REFUSED",
+		950:  "CAUSE_UNMOUNTS_CLAIMS",
+		960:  "CAUSE_ASSUMED_LOSS",
 	}
 	Cause_value = map[string]int32{
 		"CAUSE_UNSPECIFIED":          0,
@@ -177,6 +180,7 @@ var (
 		"CAUSE_OTHER_CLUSTER":        70,
 		"CAUSE_STANDING":             620,
 		"CAUSE_SNAPSHOT_UNUSABLE":    750,
+		"CAUSE_RETENTION_STAYS":      1160,
 		"CAUSE_NO_ANSWER":            760,
 		"CAUSE_RESTORED":             780,
 		"CAUSE_HAS_BACKUP":           781,
@@ -291,7 +295,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xae\x04\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xca\x04\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -310,7 +314,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\fCAUSE_NO_CNI\x10<\x12\x17\n" +
 	"\x13CAUSE_OTHER_CLUSTER\x10F\x12\x13\n" +
 	"\x0eCAUSE_STANDING\x10\xec\x04\x12\x1c\n" +
-	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05\x12\x14\n" +
+	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05\x12\x1a\n" +
+	"\x15CAUSE_RETENTION_STAYS\x10\x88\t\x12\x14\n" +
 	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05\x12\x13\n" +
 	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x15\n" +
 	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06\x12\x1a\n" +

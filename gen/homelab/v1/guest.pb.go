@@ -2017,7 +2017,9 @@ type VirtualMachine struct {
 	// When the last task on this host ended that has tried to back it up, by storage.
 	BackupsEnded map[string]*timestamppb.Timestamp `protobuf:"bytes,1031,rep,name=backups_ended,json=backupsEnded,proto3" json:"backups_ended,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The UPID of the last task that has tried to start it; set only while it is stopped.
-	LastStart     string `protobuf:"bytes,1060,opt,name=last_start,json=lastStart,proto3" json:"last_start,omitempty"`
+	LastStart string `protobuf:"bytes,1060,opt,name=last_start,json=lastStart,proto3" json:"last_start,omitempty"`
+	// Its vmgenid, which Proxmox renews in each restore, clone and rollback; empty if it has none.
+	Vmgenid       string `protobuf:"bytes,1160,opt,name=vmgenid,proto3" json:"vmgenid,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2398,6 +2400,13 @@ func (x *VirtualMachine) GetBackupsEnded() map[string]*timestamppb.Timestamp {
 func (x *VirtualMachine) GetLastStart() string {
 	if x != nil {
 		return x.LastStart
+	}
+	return ""
+}
+
+func (x *VirtualMachine) GetVmgenid() string {
+	if x != nil {
+		return x.Vmgenid
 	}
 	return ""
 }
@@ -3837,7 +3846,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xbd\x0f\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xd8\x0f\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3900,7 +3909,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x0efailed_backups\x18\x86\b \x03(\v2\x18.homelab.v1.FailedBackupR\rfailedBackups\x12R\n" +
 	"\rbackups_ended\x18\x87\b \x03(\v2,.homelab.v1.VirtualMachine.BackupsEndedEntryR\fbackupsEnded\x12\x1e\n" +
 	"\n" +
-	"last_start\x18\xa4\b \x01(\tR\tlastStart\x1a[\n" +
+	"last_start\x18\xa4\b \x01(\tR\tlastStart\x12\x19\n" +
+	"\avmgenid\x18\x88\t \x01(\tR\avmgenid\x1a[\n" +
 	"\x11BackupsEndedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\x8c\x01\n" +

@@ -923,9 +923,13 @@ type Step struct {
 	// For the backup and the restore of a move, the tag in the notes of the archive.
 	MoveTag string `protobuf:"bytes,1060,opt,name=move_tag,json=moveTag,proto3" json:"move_tag,omitempty"`
 	// For the stop of a move, its retirement, and the adoption that ends it: whether the VM starts with its host afterwards.
-	Onboot        *bool `protobuf:"varint,1061,opt,name=onboot,proto3,oneof" json:"onboot,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Onboot *bool `protobuf:"varint,1061,opt,name=onboot,proto3,oneof" json:"onboot,omitempty"`
+	// For a backup, whether the archive gets Proxmox's protection, because somebody else prunes its storage.
+	ProtectsArchive bool `protobuf:"varint,1160,opt,name=protects_archive,json=protectsArchive,proto3" json:"protects_archive,omitempty"`
+	// For a test, the losses of files that a person has accepted.
+	AcceptedLosses []*FileLoss `protobuf:"bytes,1161,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1460,6 +1464,20 @@ func (x *Step) GetOnboot() bool {
 		return *x.Onboot
 	}
 	return false
+}
+
+func (x *Step) GetProtectsArchive() bool {
+	if x != nil {
+		return x.ProtectsArchive
+	}
+	return false
+}
+
+func (x *Step) GetAcceptedLosses() []*FileLoss {
+	if x != nil {
+		return x.AcceptedLosses
+	}
+	return nil
 }
 
 // SafetyCheck is what the controller needs to repeat a plan's safety check just before a step.
@@ -2371,7 +2389,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcf\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x15\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2459,7 +2477,9 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"vm_restore\x18\x9a\b \x01(\v2\x15.homelab.v1.VmRestoreR\tvmRestore\x12D\n" +
 	"\x12earlier_vm_restore\x18\x9b\b \x01(\v2\x15.homelab.v1.VmRestoreR\x10earlierVmRestore\x12\x1a\n" +
 	"\bmove_tag\x18\xa4\b \x01(\tR\amoveTag\x12\x1c\n" +
-	"\x06onboot\x18\xa5\b \x01(\bH\x00R\x06onboot\x88\x01\x01\x1a;\n" +
+	"\x06onboot\x18\xa5\b \x01(\bH\x00R\x06onboot\x88\x01\x01\x12*\n" +
+	"\x10protects_archive\x18\x88\t \x01(\bR\x0fprotectsArchive\x12>\n" +
+	"\x0faccepted_losses\x18\x89\t \x03(\v2\x14.homelab.v1.FileLossR\x0eacceptedLosses\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
@@ -2679,10 +2699,11 @@ var file_homelab_v1_plan_proto_goTypes = []any{
 	(*FileRestore)(nil),           // 28: homelab.v1.FileRestore
 	(*VolumeTest)(nil),            // 29: homelab.v1.VolumeTest
 	(*VmRestore)(nil),             // 30: homelab.v1.VmRestore
-	(Cause)(0),                    // 31: homelab.v1.Cause
-	(Role)(0),                     // 32: homelab.v1.Role
-	(*HostDrain)(nil),             // 33: homelab.v1.HostDrain
-	(*Impact)(nil),                // 34: homelab.v1.Impact
+	(*FileLoss)(nil),              // 31: homelab.v1.FileLoss
+	(Cause)(0),                    // 32: homelab.v1.Cause
+	(Role)(0),                     // 33: homelab.v1.Role
+	(*HostDrain)(nil),             // 34: homelab.v1.HostDrain
+	(*Impact)(nil),                // 35: homelab.v1.Impact
 }
 var file_homelab_v1_plan_proto_depIdxs = []int32{
 	1,  // 0: homelab.v1.Change.cost:type_name -> homelab.v1.ChangeCost
@@ -2708,31 +2729,32 @@ var file_homelab_v1_plan_proto_depIdxs = []int32{
 	29, // 20: homelab.v1.Step.tests:type_name -> homelab.v1.VolumeTest
 	30, // 21: homelab.v1.Step.vm_restore:type_name -> homelab.v1.VmRestore
 	30, // 22: homelab.v1.Step.earlier_vm_restore:type_name -> homelab.v1.VmRestore
-	2,  // 23: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
-	18, // 24: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
-	31, // 25: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
-	19, // 26: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
-	3,  // 27: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
-	0,  // 28: homelab.v1.Decision.action:type_name -> homelab.v1.Action
-	19, // 29: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
-	10, // 30: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
-	32, // 31: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
-	6,  // 32: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
-	8,  // 33: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
-	14, // 34: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
-	33, // 35: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
-	13, // 36: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
-	12, // 37: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
-	9,  // 38: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
-	34, // 39: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
-	11, // 40: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
-	11, // 41: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
-	15, // 42: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	31, // 23: homelab.v1.Step.accepted_losses:type_name -> homelab.v1.FileLoss
+	2,  // 24: homelab.v1.Note.kind:type_name -> homelab.v1.NoteKind
+	18, // 25: homelab.v1.Note.until:type_name -> google.protobuf.Timestamp
+	32, // 26: homelab.v1.Note.cause:type_name -> homelab.v1.Cause
+	19, // 27: homelab.v1.Note.ways_out:type_name -> homelab.v1.WayOut
+	3,  // 28: homelab.v1.Decision.kind:type_name -> homelab.v1.DecisionKind
+	0,  // 29: homelab.v1.Decision.action:type_name -> homelab.v1.Action
+	19, // 30: homelab.v1.Decision.instead:type_name -> homelab.v1.WayOut
+	10, // 31: homelab.v1.Decision.new_guest:type_name -> homelab.v1.NewGuest
+	33, // 32: homelab.v1.NewGuest.role:type_name -> homelab.v1.Role
+	6,  // 33: homelab.v1.Plan.steps:type_name -> homelab.v1.Step
+	8,  // 34: homelab.v1.Plan.notes:type_name -> homelab.v1.Note
+	14, // 35: homelab.v1.Plan.spec_change:type_name -> homelab.v1.SpecChange
+	34, // 36: homelab.v1.Plan.drain:type_name -> homelab.v1.HostDrain
+	13, // 37: homelab.v1.Plan.next:type_name -> homelab.v1.NextPart
+	12, // 38: homelab.v1.Plan.choices:type_name -> homelab.v1.Choice
+	9,  // 39: homelab.v1.Plan.decisions:type_name -> homelab.v1.Decision
+	35, // 40: homelab.v1.Plan.impacts:type_name -> homelab.v1.Impact
+	11, // 41: homelab.v1.NextPart.preview:type_name -> homelab.v1.Plan
+	11, // 42: homelab.v1.NextPart.parts:type_name -> homelab.v1.Plan
+	15, // 43: homelab.v1.SpecChange.settings:type_name -> homelab.v1.SettingChange
+	44, // [44:44] is the sub-list for method output_type
+	44, // [44:44] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_plan_proto_init() }

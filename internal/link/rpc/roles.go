@@ -117,7 +117,7 @@ var Rules = map[string]Rule{
 	agentv1.AgentService_CopyFiles_FullMethodName:    controllerChanges,
 	agentv1.AgentService_EndCopy_FullMethodName:      controllerChanges,
 
-	agentv1.AgentService_ProtectArchive_FullMethodName: controllerChanges,
+	agentv1.AgentService_CountFiles_FullMethodName: controllerReads,
 
 	controllerv1.ControllerService_ListFiles_FullMethodName: adminReads,
 	agentv1.AgentService_SearchFileLists_FullMethodName:     controllerReads,

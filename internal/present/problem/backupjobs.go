@@ -29,7 +29,7 @@ func (j *judge) judgeBackupJobs(s *controllerv1.SpecState) {
 
 	if failure := s.GetPruningFailure(); failure != "" {
 		fix := hlctlFix("fix the cause; to list the storage and try again", remediation.ListBackups)
-		j.add(PruningFailed, Subject{Type: Fleet}, fix, "Old archives on %s could not be deleted", s.GetBackupStorage()).Detail = failure
+		j.add(PruningFailed, Subject{Type: Fleet}, fix, "Archives could not be pruned or held").Detail = failure
 	}
 }
 

@@ -127,6 +127,8 @@ const (
 	ArchivesLarge          Kind = "archives-large"
 	VMBackupsStopped       Kind = "vm-backups-stopped"
 	VMBackupOld            Kind = "vm-backup-old"
+	FilesLost              Kind = "files-lost"
+	StaleArchives          Kind = "stale-archives"
 	BackupTestFailed       Kind = "backup-test-failed"
 	BackupTestOverdue      Kind = "backup-test-overdue"
 	BackupUntested         Kind = "backup-untested"

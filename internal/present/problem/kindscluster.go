@@ -152,7 +152,7 @@ var clusterKinds = []KindInfo{
 	},
 	{
 		Kind: PruningFailed, Check: CheckVolumes, Severity: Warning,
-		Meaning: "homelab could not delete the archives that [the retention](volumes.md#retention) does not keep",
+		Meaning: "homelab could not delete the archives that [the retention](volumes.md#retention) does not keep, or could not write [a hold](volumes.md#holds)",
 	},
 	{
 		Kind: ArchivesUnpruned, Check: CheckVolumes, Severity: Info,
@@ -169,6 +169,14 @@ var clusterKinds = []KindInfo{
 	{
 		Kind: VMBackupOld, Check: CheckVolumes, Severity: Info,
 		Meaning: "A volume's only backup is old, or you have dismissed `vm-backups-stopped`",
+	},
+	{
+		Kind: FilesLost, Check: CheckVolumes, Severity: Warning,
+		Meaning: "A volume [has lost more than half](volumes.md#lost-files) of the files or bytes that an earlier backup has",
+	},
+	{
+		Kind: StaleArchives, Check: CheckVolumes, Severity: Warning,
+		Meaning: "[An old copy](volumes.md#two-copies-of-a-vm) of the guest's VM is being backed up to the same storage",
 	},
 	{
 		Kind: BackupTestFailed, Check: CheckVolumes, Severity: Warning,

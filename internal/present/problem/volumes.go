@@ -28,6 +28,8 @@ func (j *judge) judgeVolumes() {
 			j.judgeUnclaimedFolders(g)
 		}
 		j.judgeBackupAge(g)
+		j.judgeFileLosses(g)
+		j.judgeStaleArchives(g)
 		j.judgeBackupTests(g)
 		j.judgeSetAside(g)
 		j.judgeDataDisks(g)

@@ -86,7 +86,7 @@ func TestResult(t *homelabv1.VolumeTest) string {
 	return text
 }
 
-// FailedTestFixes returns the fixes after a failed test: the command that goes back to the protected backup, if there is one, and the
+// FailedTestFixes returns the fixes after a failed test: the command that goes back to the held backup, if there is one, and the
 // command that accepts the new state.
 func FailedTestFixes(t *homelabv1.VolumeTest, now time.Time) (goBack, accept remediation.Fix) {
 	if t.GetArchiveDamaged() {
@@ -98,7 +98,7 @@ func FailedTestFixes(t *homelabv1.VolumeTest, now time.Time) (goBack, accept rem
 		return remediation.ListBackups.To("no backup has passed; to see the earlier ones", t.GetName()), accept
 	}
 
-	purpose := "the backup of " + BackupTime(t.GetGood().GetAt().AsTime(), now) + " has passed, and is protected; to go back"
+	purpose := "the backup of " + BackupTime(t.GetGood().GetAt().AsTime(), now) + " has passed, and is held; to go back"
 	return remediation.RestoreFiles.To(purpose, t.GetName(), "--from", path.Base(t.GetGood().GetVolid())), accept
 }
 
@@ -121,4 +121,15 @@ func GroupUnreadVolumes(tests []*homelabv1.VolumeTest) (groups []TestGroup) {
 		}
 	}
 	return groups
+}
+
+// DescribeLoss says what a volume has, and what it had.
+func DescribeLoss(loss *homelabv1.FileLoss) string {
+	describe := func(t *homelabv1.FileTotals) string {
+		return human.Files(t.GetFiles()) + " with " + human.Size(t.GetBytes())
+	}
+	if loss.GetLeft().GetFiles() == 0 {
+		return "it is empty, but had " + describe(loss.GetHad())
+	}
+	return "it has " + describe(loss.GetLeft()) + ", but had " + describe(loss.GetHad())
 }

@@ -7,6 +7,8 @@ type Comment struct {
 	// Retention is the value of prune-backups by which homelab prunes. It is empty while the job keeps all archives by its
 	// owner's choice.
 	Retention string
+	// Unconfirmed is true while the job keeps all archives, because nobody has confirmed its first retention.
+	Unconfirmed bool
 	// HandedOver is true if Proxmox prunes by Retention, because homelab was removed from the job's hosts.
 	HandedOver bool
 	// Fleecing is the storage on which homelab has turned fleecing on, or empty.
@@ -17,6 +19,7 @@ const (
 	managed    = "Managed by homelab (backups.storage). "
 	prunes     = "Unless this job has a retention, homelab prunes its archives to "
 	keepsAll   = "homelab prunes its archives once backups.retention is set"
+	awaitsUser = "homelab prunes its archives once an apply has confirmed the retention"
 	handedOver = "homelab was removed, so Proxmox prunes its archives to "
 	fleeces    = ". homelab has turned on fleecing on "
 )
@@ -27,6 +30,8 @@ func (c Comment) String() string {
 	switch {
 	case c.HandedOver:
 		text = managed + handedOver + c.Retention
+	case c.Unconfirmed:
+		text = managed + awaitsUser
 	case c.Retention == "":
 		text = managed + keepsAll
 	}
@@ -38,7 +43,7 @@ func (c Comment) String() string {
 }
 
 var commentPattern = regexp.MustCompile("^" + regexp.QuoteMeta(managed) +
-	"(?:(" + prunes + "|" + handedOver + ")(keep-[a-z0-9=,-]+)|" + keepsAll + ")(?:" + fleeces + `(\S+))?$`)
+	"(?:(" + prunes + "|" + handedOver + ")(keep-[a-z0-9=,-]+)|" + keepsAll + "|(" + awaitsUser + "))(?:" + fleeces + `(\S+))?$`)
 
 // ParseComment reads the comment of a job. ok is false unless String has written the text.
 func ParseComment(text string) (c Comment, ok bool) {
@@ -46,5 +51,5 @@ func ParseComment(text string) (c Comment, ok bool) {
 	if m == nil {
 		return Comment{}, false
 	}
-	return Comment{Retention: m[2], HandedOver: m[1] == handedOver, Fleecing: m[3]}, true
+	return Comment{Retention: m[2], HandedOver: m[1] == handedOver, Unconfirmed: m[3] != "", Fleecing: m[4]}, true
 }

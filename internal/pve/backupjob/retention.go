@@ -76,6 +76,20 @@ func (r Retention) Limit() (n int) {
 	return n
 }
 
+// Covers reports whether the retention has at least the counts of another one.
+func (r Retention) Covers(other Retention) bool { return r.Union(other) == r }
+
+// Union returns the higher count of two retentions for each period. It keeps all archives if either does.
+func (r Retention) Union(other Retention) Retention {
+	if r.Limit() == 0 || other.Limit() == 0 {
+		return Retention{}
+	}
+	for i := range r {
+		r[i] = max(r[i], other[i])
+	}
+	return r
+}
+
 // String says what the retention keeps, such as "3 daily and 2 weekly archives".
 func (r Retention) String() string {
 	var counts []string

@@ -18,7 +18,7 @@ type Tag string
 func JobTag(salt []byte) Tag { return newTag("job", salt) }
 
 // ManualTag is JobTag for the archives of hlctl backup create.
-func ManualTag(salt []byte) Tag { return newTag("manual", salt) }
+func ManualTag(salt []byte) Tag { return newTag("manual", slices.Concat(salt, []byte("with words"))) }
 
 // MoveTag returns the tag of the archive that a move makes. The tag changes with each start of the VM, so an archive with the VM's
 // present tag has all of that VM's data.
@@ -33,7 +33,16 @@ var moveTag = regexp.MustCompile(`homelab-move-[0-9a-f]{10}`)
 
 // IsManual reports whether hlctl backup create or a move has made an archive.
 func IsManual(a *homelabv1.Archive, salt []byte) bool {
-	return HasNotesOf(a, ManualNotes(salt, Tag(moveTag.FindString(a.GetNotes()))))
+	return hasManualNotes(a, ManualTag(salt)) || IsManualOfRelease(a, salt)
+}
+
+// IsManualOfRelease is IsManual for the archives of f3ac961c and earlier releases, whose tag also says that their flag is homelab's.
+func IsManualOfRelease(a *homelabv1.Archive, salt []byte) bool {
+	return hasManualNotes(a, newTag("manual", salt))
+}
+
+func hasManualNotes(a *homelabv1.Archive, tag Tag) bool {
+	return strings.Contains(a.GetNotes(), string(tag)) && HasNotesOf(a, JoinNotes(tag.AddTo(""), moveTag.FindString(a.GetNotes())))
 }
 
 func newTag(kind string, salt []byte) Tag {

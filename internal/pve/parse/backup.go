@@ -28,7 +28,7 @@ type ListedBackup struct {
 type isSet bool
 
 func (s *isSet) UnmarshalJSON(value []byte) error {
-	*s = isSet(!slices.Contains([]string{"null", "0", `""`}, string(value)))
+	*s = isSet(!slices.Contains([]string{"null", "false", "0", `""`}, string(value)))
 	return nil
 }
 
@@ -45,6 +45,18 @@ func VMBackups(output string) ([]ListedBackup, error) {
 	return slices.DeleteFunc(all, func(b ListedBackup) bool {
 		return b.Subtype != "qemu" || b.Size <= unfinishedSize || b.Verification.State == "failed"
 	}), nil
+}
+
+// BackupAttributes parses the attributes of one backup, which have all lines of its notes.
+func BackupAttributes(output string) (notes string, protected bool, err error) {
+	var attributes struct {
+		Notes     string `json:"notes"`
+		Protected isSet  `json:"protected"`
+	}
+	if err := json.Unmarshal([]byte(output), &attributes); err != nil {
+		return "", false, fmt.Errorf("the attributes of the backup are not valid: %w", err)
+	}
+	return attributes.Notes, bool(attributes.Protected), nil
 }
 
 // A description cannot imitate this line, because Proxmox encodes its colons.
@@ -95,7 +107,8 @@ func IsExcludedDrive(setting string) bool {
 var (
 	// provenDamage matches what zstd, gzip, lzop, vma and a Proxmox Backup Server say about wrong or missing bytes.
 	provenDamage = regexp.MustCompile(`Decoding error|premature end|invalid compressed data|unexpected end of file|Checksum error|` +
-		`Compressed data violation|wrong vma extent header|wrong CRC checksum|chunk with wrong digest`)
+		`Compressed data violation|wrong vma extent header|wrong CRC checksum|chunk with wrong digest|` +
+		`/\.chunks/\S+ failed: No such file or directory`)
 	// missingEnd proves nothing if vma reads from a decompressor, which may have failed to read the storage.
 	missingEnd = regexp.MustCompile(`short vma extent|detected missing clusters`)
 )

@@ -178,6 +178,14 @@ func (c *Config) UUID() string {
 	return strings.ToLower(Options(c.Main.Keys["smbios1"], "uuid")["uuid"])
 }
 
+// GenerationID returns the VM's vmgenid, or "" if it has none. The values 0 and 1 turn the device off, and ask for a new ID.
+func (c *Config) GenerationID() string {
+	if id := c.Main.Keys["vmgenid"]; len(id) > 1 {
+		return strings.ToLower(id)
+	}
+	return ""
+}
+
 // Name returns the VM's name, or "" if it has none.
 func (c *Config) Name() string { return c.Main.Keys["name"] }
 

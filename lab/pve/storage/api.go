@@ -17,7 +17,11 @@ func (r *Storages) StorageEndpoints() []schema.Endpoint {
 		{Method: "get", Pattern: "nodes/{node}/storage", Run: r.apiNodeStorages},
 		{Method: "get", Pattern: "nodes/{node}/storage/{storage}/status", Run: r.apiStorageStatus},
 		{Method: "get", Pattern: "nodes/{node}/storage/{storage}/content", Options: schema.Schema{"content": schema.AnyText, "vmid": schema.AnyText}, Run: r.apiContent},
-		{Method: "set", Pattern: "nodes/{node}/storage/{storage}/content/{volume}", Options: schema.Schema{"protected": schema.Flag}, Run: r.protectBackup},
+		{Method: "get", Pattern: "nodes/{node}/storage/{storage}/content/{volume}", Run: r.describeBackup},
+		{
+			Method: "set", Pattern: "nodes/{node}/storage/{storage}/content/{volume}", Run: r.changeBackup,
+			Options: schema.Schema{"protected": schema.Flag, "notes": schema.AnyText},
+		},
 	}
 }
 

@@ -145,12 +145,42 @@ func decompress(f *os.File) io.Reader {
 	return in
 }
 
-func (r *Storages) protectBackup(p schema.Params) (any, error) {
+// describeBackup returns the attributes of an archive, which have all lines of its notes.
+func (r *Storages) describeBackup(p schema.Params) (any, error) {
 	v, err := r.ExistingVolume(p["volume"])
 	if err != nil {
 		return nil, err
 	}
-	if p.On("protected") {
+
+	attributes := map[string]any{"path": r.volumeFile(v), "protected": 0}
+	if r.isProtected(v) {
+		attributes["protected"] = 1
+	}
+	if notes, err := os.ReadFile(r.volumeFile(v) + NotesSuffix); err == nil {
+		attributes["notes"] = string(notes)
+	}
+	return attributes, nil
+}
+
+// changeBackup writes the notes of an archive, and then its protection.
+func (r *Storages) changeBackup(p schema.Params) (any, error) {
+	v, err := r.ExistingVolume(p["volume"])
+	if err != nil {
+		return nil, err
+	}
+	if slices.Contains(r.Config().Faults.NoDelete, v.Store.ID) {
+		return nil, fail.With(255, "unable to open file '%s' - Permission denied", r.volumeFile(v)+NotesSuffix)
+	}
+
+	if notes, isSet := p["notes"]; isSet {
+		if err := os.WriteFile(r.volumeFile(v)+NotesSuffix, []byte(notes), 0o644); err != nil {
+			return nil, err
+		}
+	}
+	switch _, isSet := p["protected"]; {
+	case !isSet:
+		return nil, nil
+	case p.On("protected"):
 		return nil, r.ProtectArchive(v)
 	}
 	return nil, os.RemoveAll(r.volumeFile(v) + protectedSuffix)

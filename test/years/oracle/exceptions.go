@@ -31,7 +31,7 @@ var (
 	ServersOnOneHost = Exception{"reference/safety-checks.md", "It is also unavailable while a host with most of the servers reboots."}
 	EmergencyStop    = Exception{"reference/safety-checks.md", "**`guests stop`, a reset, a restore and `destroy` only warn,**"}
 	// ManualArchives lets the retention apply to a fourth archive of `backup create`.
-	ManualArchives = Exception{"guide/volumes.md", "A guest's newest three such archives are protected for 14 days."}
+	ManualArchives = Exception{"guide/volumes.md", "A guest's newest three such archives are held for 14 days."}
 	// SleepingNAS lets the status miss a change of the archives, which is why only doctor is judged.
 	SleepingNAS = Exception{"reference/volumes.md", "otherwise every 12 hours, which can wake a NAS. `hlctl volumes` and `hlctl doctor` list them at once."}
 )

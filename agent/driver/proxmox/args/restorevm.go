@@ -28,16 +28,6 @@ func Restore(vmid int32, r *homelabv1.VmRestore) (Call, error) {
 // Unprotect turns a VM's protection off.
 func Unprotect(vmid int32) Call { return qm(vmid, "set", "--protection", "0") }
 
-// ProtectBackup protects a backup from pruning, or ends that protection.
-func ProtectBackup(node, archive string, protected bool) (Call, error) {
-	value := "0"
-	if protected {
-		value = "1"
-	}
-	path := "/nodes/" + node + "/storage/" + parse.Storage(archive) + "/content/" + archive
-	return Call{Program: "pvesh", Args: []string{"set", path, "--protected", value}}, checkArchive(archive)
-}
-
 func checkArchive(volid string) error {
 	if !storageID.MatchString(parse.Storage(volid)) {
 		return errdefs.Errorf(errdefs.ErrInvalid, "archive %q", volid)

@@ -20,7 +20,7 @@ func Absent(vmid int32) *homelabv1.VirtualMachine {
 // Describe returns what a VM's configuration says about the VM. The caller adds its process, its tasks and its past.
 func Describe(vmid int32, c *parse.Config) *homelabv1.VirtualMachine {
 	vm := &homelabv1.VirtualMachine{
-		Vmid: vmid, Name: c.Name(), Uuid: c.UUID(), Mark: c.Mark(), Digest: c.Digest, Lock: c.Lock(), Template: c.IsTemplate(),
+		Vmid: vmid, Name: c.Name(), Uuid: c.UUID(), Vmgenid: c.GenerationID(), Mark: c.Mark(), Digest: c.Digest, Lock: c.Lock(), Template: c.IsTemplate(),
 		Protection: c.Protection(), MemoryBytes: c.MemoryBytes(), Cpus: c.CPUs(), Onboot: c.OnBoot(), Tags: c.Tags(),
 		HalfBuilt: c.HalfBuilt() || c.CloneBegun(), PendingChanges: len(c.Pending.Keys) > 0, Snapshots: c.SnapshotNames(),
 		Readable: fact.Yes(""), Hardware: hardware.Of(vmid, c), Pending: PendingSettings(c),

@@ -4436,98 +4436,6 @@ func (*EndCopyResponse) Descriptor() ([]byte, []int) {
 	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
-// ProtectArchiveRequest names the backup of a VM.
-type ProtectArchiveRequest struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The archive's volume id.
-	Archive string `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
-	// Whether the archive is to be protected.
-	Protected     bool `protobuf:"varint,2,opt,name=protected,proto3" json:"protected,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ProtectArchiveRequest) Reset() {
-	*x = ProtectArchiveRequest{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[63]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ProtectArchiveRequest) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ProtectArchiveRequest) ProtoMessage() {}
-
-func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[63]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ProtectArchiveRequest.ProtoReflect.Descriptor instead.
-func (*ProtectArchiveRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{63}
-}
-
-func (x *ProtectArchiveRequest) GetArchive() string {
-	if x != nil {
-		return x.Archive
-	}
-	return ""
-}
-
-func (x *ProtectArchiveRequest) GetProtected() bool {
-	if x != nil {
-		return x.Protected
-	}
-	return false
-}
-
-// ProtectArchiveResponse is empty.
-type ProtectArchiveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *ProtectArchiveResponse) Reset() {
-	*x = ProtectArchiveResponse{}
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[64]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *ProtectArchiveResponse) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*ProtectArchiveResponse) ProtoMessage() {}
-
-func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_agent_proto_msgTypes[64]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use ProtectArchiveResponse.ProtoReflect.Descriptor instead.
-func (*ProtectArchiveResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_agent_proto_rawDescGZIP(), []int{64}
-}
-
 var File_homelab_agent_v1_agent_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_agent_proto_rawDesc = "" +
@@ -4846,11 +4754,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\bcontents\x18\x02 \x03(\v2\x19.homelab.v1.VolumeContentR\bcontents\"-\n" +
 	"\x0eEndCopyRequest\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02idJ\x04\b\x01\x10\x02R\x05spare\"\x11\n" +
-	"\x0fEndCopyResponse\"O\n" +
-	"\x15ProtectArchiveRequest\x12\x18\n" +
-	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"\x18\n" +
-	"\x16ProtectArchiveResponse*\x8b\x02\n" +
+	"\x0fEndCopyResponse*\x8b\x02\n" +
 	"\x0fCredentialsKind\x12 \n" +
 	"\x1cCREDENTIALS_KIND_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16CREDENTIALS_KIND_TOKEN\x10\x01\x12\x1f\n" +
@@ -4858,7 +4762,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
 	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x05\x12%\n" +
 	" CREDENTIALS_KIND_BOOTSTRAP_TOKEN\x10\x9c\t\x12$\n" +
-	"\x1fCREDENTIALS_KIND_SAVED_STATUSES\x10\x9d\t2\x83\x16\n" +
+	"\x1fCREDENTIALS_KIND_SAVED_STATUSES\x10\x9d\t2\xf7\x15\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -4872,8 +4776,9 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\fDescribeHost\x12%.homelab.agent.v1.DescribeHostRequest\x1a&.homelab.agent.v1.DescribeHostResponse\x12]\n" +
 	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12f\n" +
 	"\x0fSearchFileLists\x12(.homelab.agent.v1.SearchFileListsRequest\x1a).homelab.agent.v1.SearchFileListsResponse\x12c\n" +
-	"\x0ePruneFileLists\x12'.homelab.agent.v1.PruneFileListsRequest\x1a(.homelab.agent.v1.PruneFileListsResponse\x12c\n" +
-	"\x0eProtectArchive\x12'.homelab.agent.v1.ProtectArchiveRequest\x1a(.homelab.agent.v1.ProtectArchiveResponse\x12]\n" +
+	"\x0ePruneFileLists\x12'.homelab.agent.v1.PruneFileListsRequest\x1a(.homelab.agent.v1.PruneFileListsResponse\x12W\n" +
+	"\n" +
+	"CountFiles\x12#.homelab.agent.v1.CountFilesRequest\x1a$.homelab.agent.v1.CountFilesResponse\x12]\n" +
 	"\fCheckRestore\x12%.homelab.agent.v1.CheckRestoreRequest\x1a&.homelab.agent.v1.CheckRestoreResponse\x12V\n" +
 	"\tCopyFiles\x12\".homelab.agent.v1.CopyFilesRequest\x1a#.homelab.agent.v1.CopyFilesResponse0\x01\x12N\n" +
 	"\aEndCopy\x12 .homelab.agent.v1.EndCopyRequest\x1a!.homelab.agent.v1.EndCopyResponse\x12\\\n" +
@@ -4906,7 +4811,7 @@ func file_homelab_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_homelab_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 66)
 var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(CredentialsKind)(0),            // 0: homelab.agent.v1.CredentialsKind
 	(*LookRequest)(nil),             // 1: homelab.agent.v1.LookRequest
@@ -4972,147 +4877,147 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*CopyFilesResponse)(nil),       // 61: homelab.agent.v1.CopyFilesResponse
 	(*EndCopyRequest)(nil),          // 62: homelab.agent.v1.EndCopyRequest
 	(*EndCopyResponse)(nil),         // 63: homelab.agent.v1.EndCopyResponse
-	(*ProtectArchiveRequest)(nil),   // 64: homelab.agent.v1.ProtectArchiveRequest
-	(*ProtectArchiveResponse)(nil),  // 65: homelab.agent.v1.ProtectArchiveResponse
-	nil,                             // 66: homelab.agent.v1.InspectResponse.GuestsEntry
-	nil,                             // 67: homelab.agent.v1.InspectResponse.K3sEntry
-	nil,                             // 68: homelab.agent.v1.HandoverResponse.AgentsEntry
-	(*v1.GuestWant)(nil),            // 69: homelab.v1.GuestWant
-	(*v1.Observation)(nil),          // 70: homelab.v1.Observation
-	(*v1.HostInspection)(nil),       // 71: homelab.v1.HostInspection
-	(*v1.Fence)(nil),                // 72: homelab.v1.Fence
-	(*v1.Step)(nil),                 // 73: homelab.v1.Step
-	(*v1.ImageSource)(nil),          // 74: homelab.v1.ImageSource
-	(*v1.K3SWant)(nil),              // 75: homelab.v1.K3sWant
-	(*v1.MemberRef)(nil),            // 76: homelab.v1.MemberRef
-	(*v1.Identity)(nil),             // 77: homelab.v1.Identity
-	(*v1.Disk)(nil),                 // 78: homelab.v1.Disk
-	(*durationpb.Duration)(nil),     // 79: google.protobuf.Duration
-	(*v1.Destination)(nil),          // 80: homelab.v1.Destination
-	(*v1.Snapshot)(nil),             // 81: homelab.v1.Snapshot
-	(*v1.Workload)(nil),             // 82: homelab.v1.Workload
-	(*v1.Outage)(nil),               // 83: homelab.v1.Outage
-	(*v1.Volume)(nil),               // 84: homelab.v1.Volume
-	(*v1.ImageCopy)(nil),            // 85: homelab.v1.ImageCopy
-	(*v1.Override)(nil),             // 86: homelab.v1.Override
-	(*v1.Event)(nil),                // 87: homelab.v1.Event
-	(*timestamppb.Timestamp)(nil),   // 88: google.protobuf.Timestamp
-	(*v1.NodesView)(nil),            // 89: homelab.v1.NodesView
-	(*v1.K3SLook)(nil),              // 90: homelab.v1.K3sLook
-	(*v1.Fact)(nil),                 // 91: homelab.v1.Fact
-	(*v1.Orphan)(nil),               // 92: homelab.v1.Orphan
-	(*v11.Trust)(nil),               // 93: homelab.trust.v1.Trust
-	(*v11.ControllerAddress)(nil),   // 94: homelab.trust.v1.ControllerAddress
-	(*v1.BackupFile)(nil),           // 95: homelab.v1.BackupFile
-	(*v1.BackupPlace)(nil),          // 96: homelab.v1.BackupPlace
-	(*v1.Impact)(nil),               // 97: homelab.v1.Impact
-	(*v1.WorkloadState)(nil),        // 98: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),          // 99: homelab.v1.PodFindings
-	(*v1.Archive)(nil),              // 100: homelab.v1.Archive
-	(*v1.AddOnFault)(nil),           // 101: homelab.v1.AddOnFault
-	(*v1.HostPathData)(nil),         // 102: homelab.v1.HostPathData
-	(*v1.Application)(nil),          // 103: homelab.v1.Application
-	(*v1.HelmChart)(nil),            // 104: homelab.v1.HelmChart
-	(*v1.Evidence)(nil),             // 105: homelab.v1.Evidence
-	(*v1.FileRestore)(nil),          // 106: homelab.v1.FileRestore
-	(*v1.ClaimUser)(nil),            // 107: homelab.v1.ClaimUser
-	(*v1.VolumeContent)(nil),        // 108: homelab.v1.VolumeContent
-	(*v1.Packages)(nil),             // 109: homelab.v1.Packages
-	(*SearchFileListsRequest)(nil),  // 110: homelab.agent.v1.SearchFileListsRequest
-	(*PruneFileListsRequest)(nil),   // 111: homelab.agent.v1.PruneFileListsRequest
-	(*SearchFileListsResponse)(nil), // 112: homelab.agent.v1.SearchFileListsResponse
-	(*PruneFileListsResponse)(nil),  // 113: homelab.agent.v1.PruneFileListsResponse
+	nil,                             // 64: homelab.agent.v1.InspectResponse.GuestsEntry
+	nil,                             // 65: homelab.agent.v1.InspectResponse.K3sEntry
+	nil,                             // 66: homelab.agent.v1.HandoverResponse.AgentsEntry
+	(*v1.GuestWant)(nil),            // 67: homelab.v1.GuestWant
+	(*v1.Observation)(nil),          // 68: homelab.v1.Observation
+	(*v1.HostInspection)(nil),       // 69: homelab.v1.HostInspection
+	(*v1.Fence)(nil),                // 70: homelab.v1.Fence
+	(*v1.Step)(nil),                 // 71: homelab.v1.Step
+	(*v1.ImageSource)(nil),          // 72: homelab.v1.ImageSource
+	(*v1.K3SWant)(nil),              // 73: homelab.v1.K3sWant
+	(*v1.MemberRef)(nil),            // 74: homelab.v1.MemberRef
+	(*v1.Identity)(nil),             // 75: homelab.v1.Identity
+	(*v1.Disk)(nil),                 // 76: homelab.v1.Disk
+	(*durationpb.Duration)(nil),     // 77: google.protobuf.Duration
+	(*v1.Destination)(nil),          // 78: homelab.v1.Destination
+	(*v1.Snapshot)(nil),             // 79: homelab.v1.Snapshot
+	(*v1.Workload)(nil),             // 80: homelab.v1.Workload
+	(*v1.Outage)(nil),               // 81: homelab.v1.Outage
+	(*v1.Volume)(nil),               // 82: homelab.v1.Volume
+	(*v1.ImageCopy)(nil),            // 83: homelab.v1.ImageCopy
+	(*v1.Override)(nil),             // 84: homelab.v1.Override
+	(*v1.Event)(nil),                // 85: homelab.v1.Event
+	(*timestamppb.Timestamp)(nil),   // 86: google.protobuf.Timestamp
+	(*v1.NodesView)(nil),            // 87: homelab.v1.NodesView
+	(*v1.K3SLook)(nil),              // 88: homelab.v1.K3sLook
+	(*v1.Fact)(nil),                 // 89: homelab.v1.Fact
+	(*v1.Orphan)(nil),               // 90: homelab.v1.Orphan
+	(*v11.Trust)(nil),               // 91: homelab.trust.v1.Trust
+	(*v11.ControllerAddress)(nil),   // 92: homelab.trust.v1.ControllerAddress
+	(*v1.BackupFile)(nil),           // 93: homelab.v1.BackupFile
+	(*v1.BackupPlace)(nil),          // 94: homelab.v1.BackupPlace
+	(*v1.Impact)(nil),               // 95: homelab.v1.Impact
+	(*v1.WorkloadState)(nil),        // 96: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),          // 97: homelab.v1.PodFindings
+	(*v1.Archive)(nil),              // 98: homelab.v1.Archive
+	(*v1.AddOnFault)(nil),           // 99: homelab.v1.AddOnFault
+	(*v1.HostPathData)(nil),         // 100: homelab.v1.HostPathData
+	(*v1.Application)(nil),          // 101: homelab.v1.Application
+	(*v1.HelmChart)(nil),            // 102: homelab.v1.HelmChart
+	(*v1.Evidence)(nil),             // 103: homelab.v1.Evidence
+	(*v1.FileRestore)(nil),          // 104: homelab.v1.FileRestore
+	(*v1.ClaimUser)(nil),            // 105: homelab.v1.ClaimUser
+	(*v1.VolumeContent)(nil),        // 106: homelab.v1.VolumeContent
+	(*v1.Packages)(nil),             // 107: homelab.v1.Packages
+	(*SearchFileListsRequest)(nil),  // 108: homelab.agent.v1.SearchFileListsRequest
+	(*PruneFileListsRequest)(nil),   // 109: homelab.agent.v1.PruneFileListsRequest
+	(*CountFilesRequest)(nil),       // 110: homelab.agent.v1.CountFilesRequest
+	(*SearchFileListsResponse)(nil), // 111: homelab.agent.v1.SearchFileListsResponse
+	(*PruneFileListsResponse)(nil),  // 112: homelab.agent.v1.PruneFileListsResponse
+	(*CountFilesResponse)(nil),      // 113: homelab.agent.v1.CountFilesResponse
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
-	69,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
+	67,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
 	1,   // 1: homelab.agent.v1.ObserveRequest.looks:type_name -> homelab.agent.v1.LookRequest
-	70,  // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
-	69,  // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
-	66,  // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
-	71,  // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
-	67,  // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
-	72,  // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
-	73,  // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
-	69,  // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
-	74,  // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
-	75,  // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
-	69,  // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
-	76,  // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
-	77,  // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
-	78,  // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
-	79,  // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
+	68,  // 2: homelab.agent.v1.ObserveResponse.observation:type_name -> homelab.v1.Observation
+	67,  // 3: homelab.agent.v1.InspectRequest.guests:type_name -> homelab.v1.GuestWant
+	64,  // 4: homelab.agent.v1.InspectResponse.guests:type_name -> homelab.agent.v1.InspectResponse.GuestsEntry
+	69,  // 5: homelab.agent.v1.InspectResponse.host:type_name -> homelab.v1.HostInspection
+	65,  // 6: homelab.agent.v1.InspectResponse.k3s:type_name -> homelab.agent.v1.InspectResponse.K3sEntry
+	70,  // 7: homelab.agent.v1.RunRequest.fence:type_name -> homelab.v1.Fence
+	71,  // 8: homelab.agent.v1.RunRequest.step:type_name -> homelab.v1.Step
+	67,  // 9: homelab.agent.v1.RunRequest.want:type_name -> homelab.v1.GuestWant
+	72,  // 10: homelab.agent.v1.RunRequest.image:type_name -> homelab.v1.ImageSource
+	73,  // 11: homelab.agent.v1.RunRequest.k3s:type_name -> homelab.v1.K3sWant
+	67,  // 12: homelab.agent.v1.RunRequest.through:type_name -> homelab.v1.GuestWant
+	74,  // 13: homelab.agent.v1.RunRequest.member:type_name -> homelab.v1.MemberRef
+	75,  // 14: homelab.agent.v1.RunRequest.holder:type_name -> homelab.v1.Identity
+	76,  // 15: homelab.agent.v1.RunRequest.data_disks:type_name -> homelab.v1.Disk
+	77,  // 16: homelab.agent.v1.RunRequest.soak:type_name -> google.protobuf.Duration
 	9,   // 17: homelab.agent.v1.RunRequest.image_peers:type_name -> homelab.agent.v1.ImagePeer
 	10,  // 18: homelab.agent.v1.RunRequest.needs:type_name -> homelab.agent.v1.StorageNeed
-	77,  // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
-	80,  // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
-	77,  // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
-	81,  // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
+	75,  // 19: homelab.agent.v1.RunRequest.template:type_name -> homelab.v1.Identity
+	78,  // 20: homelab.agent.v1.RunRequest.destination:type_name -> homelab.v1.Destination
+	75,  // 21: homelab.agent.v1.RunRequest.renamed:type_name -> homelab.v1.Identity
+	79,  // 22: homelab.agent.v1.RunRequest.snapshot:type_name -> homelab.v1.Snapshot
 	18,  // 23: homelab.agent.v1.RunRequest.saved_statuses:type_name -> homelab.agent.v1.SavedStatuses
-	79,  // 24: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
-	79,  // 25: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
-	82,  // 26: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
-	83,  // 27: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
-	79,  // 28: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
-	84,  // 29: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
-	81,  // 30: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
-	78,  // 31: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
-	85,  // 32: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
-	86,  // 33: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
+	77,  // 24: homelab.agent.v1.RunRequest.drain_timeout:type_name -> google.protobuf.Duration
+	77,  // 25: homelab.agent.v1.RunRequest.extra_time:type_name -> google.protobuf.Duration
+	80,  // 26: homelab.agent.v1.RunRequest.workloads:type_name -> homelab.v1.Workload
+	81,  // 27: homelab.agent.v1.RunRequest.outage:type_name -> homelab.v1.Outage
+	77,  // 28: homelab.agent.v1.RunRequest.workload_timeout:type_name -> google.protobuf.Duration
+	82,  // 29: homelab.agent.v1.Learned.volumes:type_name -> homelab.v1.Volume
+	79,  // 30: homelab.agent.v1.Learned.snapshot:type_name -> homelab.v1.Snapshot
+	76,  // 31: homelab.agent.v1.Learned.held:type_name -> homelab.v1.Disk
+	83,  // 32: homelab.agent.v1.Learned.image:type_name -> homelab.v1.ImageCopy
+	84,  // 33: homelab.agent.v1.Learned.stayed:type_name -> homelab.v1.Override
 	11,  // 34: homelab.agent.v1.StepResult.learned:type_name -> homelab.agent.v1.Learned
-	87,  // 35: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
+	85,  // 35: homelab.agent.v1.RunResponse.event:type_name -> homelab.v1.Event
 	12,  // 36: homelab.agent.v1.RunResponse.result:type_name -> homelab.agent.v1.StepResult
-	69,  // 37: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
-	69,  // 38: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
+	67,  // 37: homelab.agent.v1.ExecRequest.want:type_name -> homelab.v1.GuestWant
+	67,  // 38: homelab.agent.v1.CredentialsRequest.want:type_name -> homelab.v1.GuestWant
 	0,   // 39: homelab.agent.v1.CredentialsRequest.kind:type_name -> homelab.agent.v1.CredentialsKind
-	88,  // 40: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
-	89,  // 41: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
-	90,  // 42: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
+	86,  // 40: homelab.agent.v1.CredentialsResponse.at:type_name -> google.protobuf.Timestamp
+	87,  // 41: homelab.agent.v1.CredentialsResponse.nodes:type_name -> homelab.v1.NodesView
+	88,  // 42: homelab.agent.v1.CredentialsResponse.k3s:type_name -> homelab.v1.K3sLook
 	18,  // 43: homelab.agent.v1.CredentialsResponse.saved_statuses:type_name -> homelab.agent.v1.SavedStatuses
-	88,  // 44: homelab.agent.v1.SavedStatuses.written:type_name -> google.protobuf.Timestamp
-	69,  // 45: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
-	76,  // 46: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
-	91,  // 47: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
-	92,  // 48: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	91,  // 49: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
-	74,  // 50: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
-	81,  // 51: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	93,  // 52: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
-	68,  // 53: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
-	94,  // 54: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
-	81,  // 55: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
-	77,  // 56: homelab.agent.v1.BackUpGuestRequest.identity:type_name -> homelab.v1.Identity
-	87,  // 57: homelab.agent.v1.BackUpGuestResponse.event:type_name -> homelab.v1.Event
-	95,  // 58: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
-	96,  // 59: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
-	96,  // 60: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
-	95,  // 61: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
-	96,  // 62: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	86,  // 44: homelab.agent.v1.SavedStatuses.written:type_name -> google.protobuf.Timestamp
+	67,  // 45: homelab.agent.v1.MayLeaveRequest.through:type_name -> homelab.v1.GuestWant
+	74,  // 46: homelab.agent.v1.MayLeaveRequest.member:type_name -> homelab.v1.MemberRef
+	89,  // 47: homelab.agent.v1.MayLeaveResponse.allowed:type_name -> homelab.v1.Fact
+	90,  // 48: homelab.agent.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	89,  // 49: homelab.agent.v1.OrphansResponse.known:type_name -> homelab.v1.Fact
+	72,  // 50: homelab.agent.v1.ResolveImageRequest.image:type_name -> homelab.v1.ImageSource
+	79,  // 51: homelab.agent.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	91,  // 52: homelab.agent.v1.HandoverResponse.trust:type_name -> homelab.trust.v1.Trust
+	66,  // 53: homelab.agent.v1.HandoverResponse.agents:type_name -> homelab.agent.v1.HandoverResponse.AgentsEntry
+	92,  // 54: homelab.agent.v1.HandoverResponse.controllers:type_name -> homelab.trust.v1.ControllerAddress
+	79,  // 55: homelab.agent.v1.PutSnapshotRequest.snapshot:type_name -> homelab.v1.Snapshot
+	75,  // 56: homelab.agent.v1.BackUpGuestRequest.identity:type_name -> homelab.v1.Identity
+	85,  // 57: homelab.agent.v1.BackUpGuestResponse.event:type_name -> homelab.v1.Event
+	93,  // 58: homelab.agent.v1.KeepBackupRequest.file:type_name -> homelab.v1.BackupFile
+	94,  // 59: homelab.agent.v1.KeepBackupRequest.place:type_name -> homelab.v1.BackupPlace
+	94,  // 60: homelab.agent.v1.ListBackupsRequest.place:type_name -> homelab.v1.BackupPlace
+	93,  // 61: homelab.agent.v1.ListBackupsResponse.files:type_name -> homelab.v1.BackupFile
+	94,  // 62: homelab.agent.v1.GetBackupRequest.place:type_name -> homelab.v1.BackupPlace
 	47,  // 63: homelab.agent.v1.ProbeAddressesResponse.in_use:type_name -> homelab.agent.v1.AddressInUse
-	93,  // 64: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
-	69,  // 65: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
-	83,  // 66: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
-	82,  // 67: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
-	97,  // 68: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
-	98,  // 69: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
-	99,  // 70: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
-	100, // 71: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
-	71,  // 72: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
-	69,  // 73: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
-	79,  // 74: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
-	101, // 75: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
-	102, // 76: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
-	103, // 77: homelab.agent.v1.CheckClusterResponse.applications:type_name -> homelab.v1.Application
-	104, // 78: homelab.agent.v1.CheckClusterResponse.charts:type_name -> homelab.v1.HelmChart
-	105, // 79: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	69,  // 80: homelab.agent.v1.CheckRestoreRequest.want:type_name -> homelab.v1.GuestWant
-	106, // 81: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
-	107, // 82: homelab.agent.v1.CheckRestoreResponse.members:type_name -> homelab.v1.ClaimUser
-	69,  // 83: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
-	106, // 84: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
-	87,  // 85: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
-	108, // 86: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
-	109, // 87: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
-	90,  // 88: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	91,  // 64: homelab.agent.v1.SetTrustRequest.trust:type_name -> homelab.trust.v1.Trust
+	67,  // 65: homelab.agent.v1.ReadWorkloadsRequest.through:type_name -> homelab.v1.GuestWant
+	81,  // 66: homelab.agent.v1.ReadWorkloadsRequest.outages:type_name -> homelab.v1.Outage
+	80,  // 67: homelab.agent.v1.ReadWorkloadsRequest.moved:type_name -> homelab.v1.Workload
+	95,  // 68: homelab.agent.v1.ReadWorkloadsResponse.impacts:type_name -> homelab.v1.Impact
+	96,  // 69: homelab.agent.v1.ReadWorkloadsResponse.states:type_name -> homelab.v1.WorkloadState
+	97,  // 70: homelab.agent.v1.ReadWorkloadsResponse.findings:type_name -> homelab.v1.PodFindings
+	98,  // 71: homelab.agent.v1.ListArchivesResponse.archives:type_name -> homelab.v1.Archive
+	69,  // 72: homelab.agent.v1.ListArchivesResponse.neighbours:type_name -> homelab.v1.HostInspection
+	67,  // 73: homelab.agent.v1.CheckClusterRequest.through:type_name -> homelab.v1.GuestWant
+	77,  // 74: homelab.agent.v1.CheckClusterRequest.manifest_errors_within:type_name -> google.protobuf.Duration
+	99,  // 75: homelab.agent.v1.CheckClusterResponse.faults:type_name -> homelab.v1.AddOnFault
+	100, // 76: homelab.agent.v1.CheckClusterResponse.host_paths:type_name -> homelab.v1.HostPathData
+	101, // 77: homelab.agent.v1.CheckClusterResponse.applications:type_name -> homelab.v1.Application
+	102, // 78: homelab.agent.v1.CheckClusterResponse.charts:type_name -> homelab.v1.HelmChart
+	103, // 79: homelab.agent.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	67,  // 80: homelab.agent.v1.CheckRestoreRequest.want:type_name -> homelab.v1.GuestWant
+	104, // 81: homelab.agent.v1.CheckRestoreRequest.files:type_name -> homelab.v1.FileRestore
+	105, // 82: homelab.agent.v1.CheckRestoreResponse.members:type_name -> homelab.v1.ClaimUser
+	67,  // 83: homelab.agent.v1.CopyFilesRequest.want:type_name -> homelab.v1.GuestWant
+	104, // 84: homelab.agent.v1.CopyFilesRequest.files:type_name -> homelab.v1.FileRestore
+	85,  // 85: homelab.agent.v1.CopyFilesResponse.event:type_name -> homelab.v1.Event
+	106, // 86: homelab.agent.v1.CopyFilesResponse.contents:type_name -> homelab.v1.VolumeContent
+	107, // 87: homelab.agent.v1.InspectResponse.GuestsEntry.value:type_name -> homelab.v1.Packages
+	88,  // 88: homelab.agent.v1.InspectResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
 	2,   // 89: homelab.agent.v1.AgentService.Observe:input_type -> homelab.agent.v1.ObserveRequest
 	8,   // 90: homelab.agent.v1.AgentService.Run:input_type -> homelab.agent.v1.RunRequest
 	6,   // 91: homelab.agent.v1.AgentService.Prepare:input_type -> homelab.agent.v1.PrepareRequest
@@ -5124,9 +5029,9 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	54,  // 97: homelab.agent.v1.AgentService.CheckCluster:input_type -> homelab.agent.v1.CheckClusterRequest
 	56,  // 98: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
 	52,  // 99: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
-	110, // 100: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
-	111, // 101: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
-	64,  // 102: homelab.agent.v1.AgentService.ProtectArchive:input_type -> homelab.agent.v1.ProtectArchiveRequest
+	108, // 100: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
+	109, // 101: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
+	110, // 102: homelab.agent.v1.AgentService.CountFiles:input_type -> homelab.agent.v1.CountFilesRequest
 	58,  // 103: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
 	60,  // 104: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
 	62,  // 105: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
@@ -5155,9 +5060,9 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	55,  // 128: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
 	57,  // 129: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
 	53,  // 130: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	112, // 131: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
-	113, // 132: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
-	65,  // 133: homelab.agent.v1.AgentService.ProtectArchive:output_type -> homelab.agent.v1.ProtectArchiveResponse
+	111, // 131: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
+	112, // 132: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
+	113, // 133: homelab.agent.v1.AgentService.CountFiles:output_type -> homelab.agent.v1.CountFilesResponse
 	59,  // 134: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
 	61,  // 135: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
 	63,  // 136: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
@@ -5203,7 +5108,7 @@ func file_homelab_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_agent_proto_rawDesc), len(file_homelab_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   68,
+			NumMessages:   66,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

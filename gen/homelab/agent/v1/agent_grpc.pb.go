@@ -34,7 +34,7 @@ const (
 	AgentService_ListArchives_FullMethodName    = "/homelab.agent.v1.AgentService/ListArchives"
 	AgentService_SearchFileLists_FullMethodName = "/homelab.agent.v1.AgentService/SearchFileLists"
 	AgentService_PruneFileLists_FullMethodName  = "/homelab.agent.v1.AgentService/PruneFileLists"
-	AgentService_ProtectArchive_FullMethodName  = "/homelab.agent.v1.AgentService/ProtectArchive"
+	AgentService_CountFiles_FullMethodName      = "/homelab.agent.v1.AgentService/CountFiles"
 	AgentService_CheckRestore_FullMethodName    = "/homelab.agent.v1.AgentService/CheckRestore"
 	AgentService_CopyFiles_FullMethodName       = "/homelab.agent.v1.AgentService/CopyFiles"
 	AgentService_EndCopy_FullMethodName         = "/homelab.agent.v1.AgentService/EndCopy"
@@ -91,8 +91,8 @@ type AgentServiceClient interface {
 	SearchFileLists(ctx context.Context, in *SearchFileListsRequest, opts ...grpc.CallOption) (*SearchFileListsResponse, error)
 	// PruneFileLists deletes the lists whose backups are gone or have failed.
 	PruneFileLists(ctx context.Context, in *PruneFileListsRequest, opts ...grpc.CallOption) (*PruneFileListsResponse, error)
-	// ProtectArchive protects the backup of a VM from pruning, or ends that protection.
-	ProtectArchive(ctx context.Context, in *ProtectArchiveRequest, opts ...grpc.CallOption) (*ProtectArchiveResponse, error)
+	// CountFiles returns the totals of folders in the file lists of backups.
+	CountFiles(ctx context.Context, in *CountFilesRequest, opts ...grpc.CallOption) (*CountFilesResponse, error)
 	// CheckRestore returns Refused if files cannot be replaced now. It changes nothing.
 	CheckRestore(ctx context.Context, in *CheckRestoreRequest, opts ...grpc.CallOption) (*CheckRestoreResponse, error)
 	// CopyFiles copies files from a backup into a guest, for ACTION_SWAP_FILES. The call then stays open. When it ends, the agent
@@ -291,10 +291,10 @@ func (c *agentServiceClient) PruneFileLists(ctx context.Context, in *PruneFileLi
 	return out, nil
 }
 
-func (c *agentServiceClient) ProtectArchive(ctx context.Context, in *ProtectArchiveRequest, opts ...grpc.CallOption) (*ProtectArchiveResponse, error) {
+func (c *agentServiceClient) CountFiles(ctx context.Context, in *CountFilesRequest, opts ...grpc.CallOption) (*CountFilesResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ProtectArchiveResponse)
-	err := c.cc.Invoke(ctx, AgentService_ProtectArchive_FullMethodName, in, out, cOpts...)
+	out := new(CountFilesResponse)
+	err := c.cc.Invoke(ctx, AgentService_CountFiles_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -550,8 +550,8 @@ type AgentServiceServer interface {
 	SearchFileLists(context.Context, *SearchFileListsRequest) (*SearchFileListsResponse, error)
 	// PruneFileLists deletes the lists whose backups are gone or have failed.
 	PruneFileLists(context.Context, *PruneFileListsRequest) (*PruneFileListsResponse, error)
-	// ProtectArchive protects the backup of a VM from pruning, or ends that protection.
-	ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error)
+	// CountFiles returns the totals of folders in the file lists of backups.
+	CountFiles(context.Context, *CountFilesRequest) (*CountFilesResponse, error)
 	// CheckRestore returns Refused if files cannot be replaced now. It changes nothing.
 	CheckRestore(context.Context, *CheckRestoreRequest) (*CheckRestoreResponse, error)
 	// CopyFiles copies files from a backup into a guest, for ACTION_SWAP_FILES. The call then stays open. When it ends, the agent
@@ -641,8 +641,8 @@ func (UnimplementedAgentServiceServer) SearchFileLists(context.Context, *SearchF
 func (UnimplementedAgentServiceServer) PruneFileLists(context.Context, *PruneFileListsRequest) (*PruneFileListsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PruneFileLists not implemented")
 }
-func (UnimplementedAgentServiceServer) ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ProtectArchive not implemented")
+func (UnimplementedAgentServiceServer) CountFiles(context.Context, *CountFilesRequest) (*CountFilesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CountFiles not implemented")
 }
 func (UnimplementedAgentServiceServer) CheckRestore(context.Context, *CheckRestoreRequest) (*CheckRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckRestore not implemented")
@@ -936,20 +936,20 @@ func _AgentService_PruneFileLists_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
-func _AgentService_ProtectArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ProtectArchiveRequest)
+func _AgentService_CountFiles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CountFilesRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(AgentServiceServer).ProtectArchive(ctx, in)
+		return srv.(AgentServiceServer).CountFiles(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: AgentService_ProtectArchive_FullMethodName,
+		FullMethod: AgentService_CountFiles_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AgentServiceServer).ProtectArchive(ctx, req.(*ProtectArchiveRequest))
+		return srv.(AgentServiceServer).CountFiles(ctx, req.(*CountFilesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1262,8 +1262,8 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _AgentService_PruneFileLists_Handler,
 		},
 		{
-			MethodName: "ProtectArchive",
-			Handler:    _AgentService_ProtectArchive_Handler,
+			MethodName: "CountFiles",
+			Handler:    _AgentService_CountFiles_Handler,
 		},
 		{
 			MethodName: "CheckRestore",

@@ -88,6 +88,171 @@ func (x *BackupStart) GetVolid() string {
 	return ""
 }
 
+// CountFilesRequest names backups of one VM.
+type CountFilesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The backups.
+	Backups []*BackupStart `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
+	// The absolute paths of folders in the guest. The listed disks and the volumes of k3s are counted in any case.
+	Folders       []string `protobuf:"bytes,2,rep,name=folders,proto3" json:"folders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountFilesRequest) Reset() {
+	*x = CountFilesRequest{}
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountFilesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountFilesRequest) ProtoMessage() {}
+
+func (x *CountFilesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountFilesRequest.ProtoReflect.Descriptor instead.
+func (*CountFilesRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *CountFilesRequest) GetBackups() []*BackupStart {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *CountFilesRequest) GetFolders() []string {
+	if x != nil {
+		return x.Folders
+	}
+	return nil
+}
+
+// CountFilesResponse has the totals.
+type CountFilesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One entry for each backup, unless pending is true.
+	Backups []*BackupTotals `protobuf:"bytes,1,rep,name=backups,proto3" json:"backups,omitempty"`
+	// Whether a list is still being made or read.
+	Pending       bool `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CountFilesResponse) Reset() {
+	*x = CountFilesResponse{}
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CountFilesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CountFilesResponse) ProtoMessage() {}
+
+func (x *CountFilesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CountFilesResponse.ProtoReflect.Descriptor instead.
+func (*CountFilesResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CountFilesResponse) GetBackups() []*BackupTotals {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *CountFilesResponse) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
+// BackupTotals has the totals of one backup. It is empty without a complete list.
+type BackupTotals struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The totals, by absolute path.
+	Folders map[string]*v1.FileTotals `protobuf:"bytes,1,rep,name=folders,proto3" json:"folders,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The files that restores have set aside.
+	SetAside      *v1.FileTotals `protobuf:"bytes,2,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupTotals) Reset() {
+	*x = BackupTotals{}
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupTotals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupTotals) ProtoMessage() {}
+
+func (x *BackupTotals) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupTotals.ProtoReflect.Descriptor instead.
+func (*BackupTotals) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *BackupTotals) GetFolders() map[string]*v1.FileTotals {
+	if x != nil {
+		return x.Folders
+	}
+	return nil
+}
+
+func (x *BackupTotals) GetSetAside() *v1.FileTotals {
+	if x != nil {
+		return x.SetAside
+	}
+	return nil
+}
+
 // SavedPath is a path in a backup.
 type SavedPath struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -101,7 +266,7 @@ type SavedPath struct {
 
 func (x *SavedPath) Reset() {
 	*x = SavedPath{}
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[1]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -113,7 +278,7 @@ func (x *SavedPath) String() string {
 func (*SavedPath) ProtoMessage() {}
 
 func (x *SavedPath) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[1]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -126,7 +291,7 @@ func (x *SavedPath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SavedPath.ProtoReflect.Descriptor instead.
 func (*SavedPath) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{1}
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SavedPath) GetBackup() *BackupStart {
@@ -158,7 +323,7 @@ type SearchFileListsRequest struct {
 
 func (x *SearchFileListsRequest) Reset() {
 	*x = SearchFileListsRequest{}
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[2]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -170,7 +335,7 @@ func (x *SearchFileListsRequest) String() string {
 func (*SearchFileListsRequest) ProtoMessage() {}
 
 func (x *SearchFileListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[2]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -183,7 +348,7 @@ func (x *SearchFileListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFileListsRequest.ProtoReflect.Descriptor instead.
 func (*SearchFileListsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{2}
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SearchFileListsRequest) GetSaved() []*SavedPath {
@@ -218,7 +383,7 @@ type SearchFileListsResponse struct {
 
 func (x *SearchFileListsResponse) Reset() {
 	*x = SearchFileListsResponse{}
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[3]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -230,7 +395,7 @@ func (x *SearchFileListsResponse) String() string {
 func (*SearchFileListsResponse) ProtoMessage() {}
 
 func (x *SearchFileListsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[3]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -243,7 +408,7 @@ func (x *SearchFileListsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SearchFileListsResponse.ProtoReflect.Descriptor instead.
 func (*SearchFileListsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{3}
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SearchFileListsResponse) GetHistory() *v1.FileHistory {
@@ -261,14 +426,16 @@ type PruneFileListsRequest struct {
 	// The VMs that may have further backups.
 	UnlistedVmids []int32 `protobuf:"varint,2,rep,packed,name=unlisted_vmids,json=unlistedVmids,proto3" json:"unlisted_vmids,omitempty"`
 	// How long ago the oldest of those listings was made.
-	Age           *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Age *durationpb.Duration `protobuf:"bytes,3,opt,name=age,proto3" json:"age,omitempty"`
+	// The storages that have just been listed, and so are awake. Their archives get the host's lists.
+	ListedStorages []string `protobuf:"bytes,60,rep,name=listed_storages,json=listedStorages,proto3" json:"listed_storages,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *PruneFileListsRequest) Reset() {
 	*x = PruneFileListsRequest{}
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[4]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -280,7 +447,7 @@ func (x *PruneFileListsRequest) String() string {
 func (*PruneFileListsRequest) ProtoMessage() {}
 
 func (x *PruneFileListsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[4]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -293,7 +460,7 @@ func (x *PruneFileListsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneFileListsRequest.ProtoReflect.Descriptor instead.
 func (*PruneFileListsRequest) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{4}
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PruneFileListsRequest) GetBackups() []*BackupStart {
@@ -317,6 +484,13 @@ func (x *PruneFileListsRequest) GetAge() *durationpb.Duration {
 	return nil
 }
 
+func (x *PruneFileListsRequest) GetListedStorages() []string {
+	if x != nil {
+		return x.ListedStorages
+	}
+	return nil
+}
+
 // PruneFileListsResponse is empty.
 type PruneFileListsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -326,7 +500,7 @@ type PruneFileListsResponse struct {
 
 func (x *PruneFileListsResponse) Reset() {
 	*x = PruneFileListsResponse{}
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[5]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -338,7 +512,7 @@ func (x *PruneFileListsResponse) String() string {
 func (*PruneFileListsResponse) ProtoMessage() {}
 
 func (x *PruneFileListsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[5]
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -351,18 +525,30 @@ func (x *PruneFileListsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneFileListsResponse.ProtoReflect.Descriptor instead.
 func (*PruneFileListsResponse) Descriptor() ([]byte, []int) {
-	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{5}
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{8}
 }
 
 var File_homelab_agent_v1_filelists_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_filelists_proto_rawDesc = "" +
 	"\n" +
-	" homelab/agent/v1/filelists.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19homelab/v1/filelist.proto\x1a\x16homelab/v1/guest.proto\"c\n" +
+	" homelab/agent/v1/filelists.proto\x12\x10homelab.agent.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x19homelab/v1/filelist.proto\x1a\x16homelab/v1/guest.proto\"c\n" +
 	"\vBackupStart\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x14\n" +
-	"\x05volid\x18\x03 \x01(\tR\x05volid\"V\n" +
+	"\x05volid\x18\x03 \x01(\tR\x05volid\"f\n" +
+	"\x11CountFilesRequest\x127\n" +
+	"\abackups\x18\x01 \x03(\v2\x1d.homelab.agent.v1.BackupStartR\abackups\x12\x18\n" +
+	"\afolders\x18\x02 \x03(\tR\afolders\"h\n" +
+	"\x12CountFilesResponse\x128\n" +
+	"\abackups\x18\x01 \x03(\v2\x1e.homelab.agent.v1.BackupTotalsR\abackups\x12\x18\n" +
+	"\apending\x18\x02 \x01(\bR\apending\"\xde\x01\n" +
+	"\fBackupTotals\x12E\n" +
+	"\afolders\x18\x01 \x03(\v2+.homelab.agent.v1.BackupTotals.FoldersEntryR\afolders\x123\n" +
+	"\tset_aside\x18\x02 \x01(\v2\x16.homelab.v1.FileTotalsR\bsetAside\x1aR\n" +
+	"\fFoldersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12,\n" +
+	"\x05value\x18\x02 \x01(\v2\x16.homelab.v1.FileTotalsR\x05value:\x028\x01\"V\n" +
 	"\tSavedPath\x125\n" +
 	"\x06backup\x18\x01 \x01(\v2\x1d.homelab.agent.v1.BackupStartR\x06backup\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\"\x8a\x01\n" +
@@ -371,11 +557,12 @@ const file_homelab_agent_v1_filelists_proto_rawDesc = "" +
 	"\x04want\x18\x02 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12\x12\n" +
 	"\x04path\x18\x03 \x01(\tR\x04path\"L\n" +
 	"\x17SearchFileListsResponse\x121\n" +
-	"\ahistory\x18\x01 \x01(\v2\x17.homelab.v1.FileHistoryR\ahistory\"\xa4\x01\n" +
+	"\ahistory\x18\x01 \x01(\v2\x17.homelab.v1.FileHistoryR\ahistory\"\xcd\x01\n" +
 	"\x15PruneFileListsRequest\x127\n" +
 	"\abackups\x18\x01 \x03(\v2\x1d.homelab.agent.v1.BackupStartR\abackups\x12%\n" +
 	"\x0eunlisted_vmids\x18\x02 \x03(\x05R\runlistedVmids\x12+\n" +
-	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\"\x18\n" +
+	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12'\n" +
+	"\x0flisted_storages\x18< \x03(\tR\x0elistedStorages\"\x18\n" +
 	"\x16PruneFileListsResponseB9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
 
 var (
@@ -390,32 +577,42 @@ func file_homelab_agent_v1_filelists_proto_rawDescGZIP() []byte {
 	return file_homelab_agent_v1_filelists_proto_rawDescData
 }
 
-var file_homelab_agent_v1_filelists_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_homelab_agent_v1_filelists_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_homelab_agent_v1_filelists_proto_goTypes = []any{
 	(*BackupStart)(nil),             // 0: homelab.agent.v1.BackupStart
-	(*SavedPath)(nil),               // 1: homelab.agent.v1.SavedPath
-	(*SearchFileListsRequest)(nil),  // 2: homelab.agent.v1.SearchFileListsRequest
-	(*SearchFileListsResponse)(nil), // 3: homelab.agent.v1.SearchFileListsResponse
-	(*PruneFileListsRequest)(nil),   // 4: homelab.agent.v1.PruneFileListsRequest
-	(*PruneFileListsResponse)(nil),  // 5: homelab.agent.v1.PruneFileListsResponse
-	(*timestamppb.Timestamp)(nil),   // 6: google.protobuf.Timestamp
-	(*v1.GuestWant)(nil),            // 7: homelab.v1.GuestWant
-	(*v1.FileHistory)(nil),          // 8: homelab.v1.FileHistory
-	(*durationpb.Duration)(nil),     // 9: google.protobuf.Duration
+	(*CountFilesRequest)(nil),       // 1: homelab.agent.v1.CountFilesRequest
+	(*CountFilesResponse)(nil),      // 2: homelab.agent.v1.CountFilesResponse
+	(*BackupTotals)(nil),            // 3: homelab.agent.v1.BackupTotals
+	(*SavedPath)(nil),               // 4: homelab.agent.v1.SavedPath
+	(*SearchFileListsRequest)(nil),  // 5: homelab.agent.v1.SearchFileListsRequest
+	(*SearchFileListsResponse)(nil), // 6: homelab.agent.v1.SearchFileListsResponse
+	(*PruneFileListsRequest)(nil),   // 7: homelab.agent.v1.PruneFileListsRequest
+	(*PruneFileListsResponse)(nil),  // 8: homelab.agent.v1.PruneFileListsResponse
+	nil,                             // 9: homelab.agent.v1.BackupTotals.FoldersEntry
+	(*timestamppb.Timestamp)(nil),   // 10: google.protobuf.Timestamp
+	(*v1.FileTotals)(nil),           // 11: homelab.v1.FileTotals
+	(*v1.GuestWant)(nil),            // 12: homelab.v1.GuestWant
+	(*v1.FileHistory)(nil),          // 13: homelab.v1.FileHistory
+	(*durationpb.Duration)(nil),     // 14: google.protobuf.Duration
 }
 var file_homelab_agent_v1_filelists_proto_depIdxs = []int32{
-	6, // 0: homelab.agent.v1.BackupStart.at:type_name -> google.protobuf.Timestamp
-	0, // 1: homelab.agent.v1.SavedPath.backup:type_name -> homelab.agent.v1.BackupStart
-	1, // 2: homelab.agent.v1.SearchFileListsRequest.saved:type_name -> homelab.agent.v1.SavedPath
-	7, // 3: homelab.agent.v1.SearchFileListsRequest.want:type_name -> homelab.v1.GuestWant
-	8, // 4: homelab.agent.v1.SearchFileListsResponse.history:type_name -> homelab.v1.FileHistory
-	0, // 5: homelab.agent.v1.PruneFileListsRequest.backups:type_name -> homelab.agent.v1.BackupStart
-	9, // 6: homelab.agent.v1.PruneFileListsRequest.age:type_name -> google.protobuf.Duration
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	10, // 0: homelab.agent.v1.BackupStart.at:type_name -> google.protobuf.Timestamp
+	0,  // 1: homelab.agent.v1.CountFilesRequest.backups:type_name -> homelab.agent.v1.BackupStart
+	3,  // 2: homelab.agent.v1.CountFilesResponse.backups:type_name -> homelab.agent.v1.BackupTotals
+	9,  // 3: homelab.agent.v1.BackupTotals.folders:type_name -> homelab.agent.v1.BackupTotals.FoldersEntry
+	11, // 4: homelab.agent.v1.BackupTotals.set_aside:type_name -> homelab.v1.FileTotals
+	0,  // 5: homelab.agent.v1.SavedPath.backup:type_name -> homelab.agent.v1.BackupStart
+	4,  // 6: homelab.agent.v1.SearchFileListsRequest.saved:type_name -> homelab.agent.v1.SavedPath
+	12, // 7: homelab.agent.v1.SearchFileListsRequest.want:type_name -> homelab.v1.GuestWant
+	13, // 8: homelab.agent.v1.SearchFileListsResponse.history:type_name -> homelab.v1.FileHistory
+	0,  // 9: homelab.agent.v1.PruneFileListsRequest.backups:type_name -> homelab.agent.v1.BackupStart
+	14, // 10: homelab.agent.v1.PruneFileListsRequest.age:type_name -> google.protobuf.Duration
+	11, // 11: homelab.agent.v1.BackupTotals.FoldersEntry.value:type_name -> homelab.v1.FileTotals
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_filelists_proto_init() }
@@ -429,7 +626,7 @@ func file_homelab_agent_v1_filelists_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_filelists_proto_rawDesc), len(file_homelab_agent_v1_filelists_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

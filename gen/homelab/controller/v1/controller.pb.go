@@ -1450,7 +1450,11 @@ type GuestStatus struct {
 	// Its copies that are connected to the network, and that run or start at boot.
 	Copies []*GuestCopy `protobuf:"bytes,1046,rep,name=copies,proto3" json:"copies,omitempty"`
 	// The last test of each of its volumes that has a backup, and of those that have failed their test.
-	Tests         []*v1.VolumeTest `protobuf:"bytes,1060,rep,name=tests,proto3" json:"tests,omitempty"`
+	Tests []*v1.VolumeTest `protobuf:"bytes,1060,rep,name=tests,proto3" json:"tests,omitempty"`
+	// The volumes that have lost most of their files.
+	FileLosses []*v1.FileLoss `protobuf:"bytes,1160,rep,name=file_losses,json=fileLosses,proto3" json:"file_losses,omitempty"`
+	// The newest archive of a stale copy of its VM, while such archives still appear.
+	StaleArchive  *v1.ArchiveTime `protobuf:"bytes,1161,opt,name=stale_archive,json=staleArchive,proto3" json:"stale_archive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1887,6 +1891,20 @@ func (x *GuestStatus) GetCopies() []*GuestCopy {
 func (x *GuestStatus) GetTests() []*v1.VolumeTest {
 	if x != nil {
 		return x.Tests
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetFileLosses() []*v1.FileLoss {
+	if x != nil {
+		return x.FileLosses
+	}
+	return nil
+}
+
+func (x *GuestStatus) GetStaleArchive() *v1.ArchiveTime {
+	if x != nil {
+		return x.StaleArchive
 	}
 	return nil
 }
@@ -8868,7 +8886,7 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\fchanged_plan\x18\x02 \x01(\v2\x10.homelab.v1.PlanH\x00R\vchangedPlan\x12/\n" +
 	"\asummary\x18\x03 \x01(\v2\x13.homelab.v1.SummaryH\x00R\asummary\x12&\n" +
 	"\x04plan\x18\x04 \x01(\v2\x10.homelab.v1.PlanH\x00R\x04planB\x06\n" +
-	"\x04part\"\xb8\x11\n" +
+	"\x04part\"\xaf\x12\n" +
 	"\vGuestStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04host\x18\x02 \x01(\tR\x04host\x12\x12\n" +
@@ -8939,7 +8957,10 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\rfailed_backup\x18\x87\b \x01(\v2\x18.homelab.v1.FailedBackupR\ffailedBackup\x127\n" +
 	"\tset_aside\x18\x90\b \x03(\v2\x19.homelab.v1.SetAsideFilesR\bsetAside\x129\n" +
 	"\x06copies\x18\x96\b \x03(\v2 .homelab.controller.v1.GuestCopyR\x06copies\x12-\n" +
-	"\x05tests\x18\xa4\b \x03(\v2\x16.homelab.v1.VolumeTestR\x05testsB\v\n" +
+	"\x05tests\x18\xa4\b \x03(\v2\x16.homelab.v1.VolumeTestR\x05tests\x126\n" +
+	"\vfile_losses\x18\x88\t \x03(\v2\x14.homelab.v1.FileLossR\n" +
+	"fileLosses\x12=\n" +
+	"\rstale_archive\x18\x89\t \x01(\v2\x17.homelab.v1.ArchiveTimeR\fstaleArchiveB\v\n" +
 	"\t_evidence\"M\n" +
 	"\tGuestCopy\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x12\n" +
@@ -9698,30 +9719,32 @@ var file_homelab_controller_v1_controller_proto_goTypes = []any{
 	(*v1.FailedBackup)(nil),           // 136: homelab.v1.FailedBackup
 	(*v1.SetAsideFiles)(nil),          // 137: homelab.v1.SetAsideFiles
 	(*v1.VolumeTest)(nil),             // 138: homelab.v1.VolumeTest
-	(*v1.Fact)(nil),                   // 139: homelab.v1.Fact
-	(*v1.Node)(nil),                   // 140: homelab.v1.Node
-	(*v1.EtcdSpace)(nil),              // 141: homelab.v1.EtcdSpace
-	(v1.Datastore)(0),                 // 142: homelab.v1.Datastore
-	(*v1.AddOnFault)(nil),             // 143: homelab.v1.AddOnFault
-	(*v1.Application)(nil),            // 144: homelab.v1.Application
-	(*v1.EtcdMember)(nil),             // 145: homelab.v1.EtcdMember
-	(*v1.KeptDisk)(nil),               // 146: homelab.v1.KeptDisk
-	(*v1.WorkloadState)(nil),          // 147: homelab.v1.WorkloadState
-	(*v1.PodFindings)(nil),            // 148: homelab.v1.PodFindings
-	(*v1.BackupSpace)(nil),            // 149: homelab.v1.BackupSpace
-	(*v1.UnprunedArchive)(nil),        // 150: homelab.v1.UnprunedArchive
-	(*v1.JobHandover)(nil),            // 151: homelab.v1.JobHandover
-	(v1.ImageType)(0),                 // 152: homelab.v1.ImageType
-	(v1.Verification)(0),              // 153: homelab.v1.Verification
-	(*v1.Orphan)(nil),                 // 154: homelab.v1.Orphan
-	(*v1.Disk)(nil),                   // 155: homelab.v1.Disk
-	(*v1.Snapshot)(nil),               // 156: homelab.v1.Snapshot
-	(*durationpb.Duration)(nil),       // 157: google.protobuf.Duration
-	(*v1.BackupFile)(nil),             // 158: homelab.v1.BackupFile
-	(*v1.Evidence)(nil),               // 159: homelab.v1.Evidence
-	(*v1.K3SLook)(nil),                // 160: homelab.v1.K3sLook
-	(*ListFilesRequest)(nil),          // 161: homelab.controller.v1.ListFilesRequest
-	(*ListFilesResponse)(nil),         // 162: homelab.controller.v1.ListFilesResponse
+	(*v1.FileLoss)(nil),               // 139: homelab.v1.FileLoss
+	(*v1.ArchiveTime)(nil),            // 140: homelab.v1.ArchiveTime
+	(*v1.Fact)(nil),                   // 141: homelab.v1.Fact
+	(*v1.Node)(nil),                   // 142: homelab.v1.Node
+	(*v1.EtcdSpace)(nil),              // 143: homelab.v1.EtcdSpace
+	(v1.Datastore)(0),                 // 144: homelab.v1.Datastore
+	(*v1.AddOnFault)(nil),             // 145: homelab.v1.AddOnFault
+	(*v1.Application)(nil),            // 146: homelab.v1.Application
+	(*v1.EtcdMember)(nil),             // 147: homelab.v1.EtcdMember
+	(*v1.KeptDisk)(nil),               // 148: homelab.v1.KeptDisk
+	(*v1.WorkloadState)(nil),          // 149: homelab.v1.WorkloadState
+	(*v1.PodFindings)(nil),            // 150: homelab.v1.PodFindings
+	(*v1.BackupSpace)(nil),            // 151: homelab.v1.BackupSpace
+	(*v1.UnprunedArchive)(nil),        // 152: homelab.v1.UnprunedArchive
+	(*v1.JobHandover)(nil),            // 153: homelab.v1.JobHandover
+	(v1.ImageType)(0),                 // 154: homelab.v1.ImageType
+	(v1.Verification)(0),              // 155: homelab.v1.Verification
+	(*v1.Orphan)(nil),                 // 156: homelab.v1.Orphan
+	(*v1.Disk)(nil),                   // 157: homelab.v1.Disk
+	(*v1.Snapshot)(nil),               // 158: homelab.v1.Snapshot
+	(*durationpb.Duration)(nil),       // 159: google.protobuf.Duration
+	(*v1.BackupFile)(nil),             // 160: homelab.v1.BackupFile
+	(*v1.Evidence)(nil),               // 161: homelab.v1.Evidence
+	(*v1.K3SLook)(nil),                // 162: homelab.v1.K3sLook
+	(*ListFilesRequest)(nil),          // 163: homelab.controller.v1.ListFilesRequest
+	(*ListFilesResponse)(nil),         // 164: homelab.controller.v1.ListFilesResponse
 }
 var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	0,   // 0: homelab.controller.v1.Operation.kind:type_name -> homelab.controller.v1.OperationKind
@@ -9762,219 +9785,221 @@ var file_homelab_controller_v1_controller_proto_depIdxs = []int32{
 	137, // 35: homelab.controller.v1.GuestStatus.set_aside:type_name -> homelab.v1.SetAsideFiles
 	14,  // 36: homelab.controller.v1.GuestStatus.copies:type_name -> homelab.controller.v1.GuestCopy
 	138, // 37: homelab.controller.v1.GuestStatus.tests:type_name -> homelab.v1.VolumeTest
-	139, // 38: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
-	140, // 39: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
-	139, // 40: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
-	20,  // 41: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
-	19,  // 42: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
-	121, // 43: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
-	141, // 44: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
-	139, // 45: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
-	18,  // 46: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
-	109, // 47: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
-	142, // 48: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
-	17,  // 49: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
-	135, // 50: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
-	121, // 51: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
-	134, // 52: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
-	134, // 53: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
-	143, // 54: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
-	144, // 55: homelab.controller.v1.ClusterStatus.applications:type_name -> homelab.v1.Application
-	135, // 56: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
-	134, // 57: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
-	134, // 58: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
-	131, // 59: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
-	145, // 60: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
-	123, // 61: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
-	13,  // 62: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
-	16,  // 63: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
-	121, // 64: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
-	31,  // 65: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
-	78,  // 66: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
-	146, // 67: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
-	13,  // 68: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
-	114, // 69: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
-	115, // 70: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
-	101, // 71: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
-	29,  // 72: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
-	22,  // 73: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
-	116, // 74: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
-	25,  // 75: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
-	117, // 76: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
-	24,  // 77: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
-	23,  // 78: homelab.controller.v1.StatusResponse.alerting:type_name -> homelab.controller.v1.Alerting
-	118, // 79: homelab.controller.v1.StatusResponse.notify_failures:type_name -> homelab.controller.v1.StatusResponse.NotifyFailuresEntry
-	134, // 80: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
-	121, // 81: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
-	131, // 82: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
-	30,  // 83: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
-	147, // 84: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
-	30,  // 85: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
-	148, // 86: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
-	149, // 87: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
-	150, // 88: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
-	151, // 89: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
-	121, // 90: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
-	131, // 91: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
-	152, // 92: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
-	153, // 93: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
-	121, // 94: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
-	121, // 95: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
-	125, // 96: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
-	32,  // 97: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
-	124, // 98: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
-	32,  // 99: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
-	121, // 100: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
-	44,  // 101: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
-	13,  // 102: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
-	30,  // 103: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
-	154, // 104: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
-	134, // 105: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
-	52,  // 106: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
-	146, // 107: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
-	155, // 108: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
-	156, // 109: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
-	134, // 110: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
-	119, // 111: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
-	156, // 112: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
-	156, // 113: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
-	134, // 114: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
-	121, // 115: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
-	59,  // 116: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
-	121, // 117: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
-	121, // 118: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
-	71,  // 119: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	64,  // 120: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	157, // 121: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	64,  // 122: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
-	121, // 123: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
-	121, // 124: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
-	121, // 125: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
-	64,  // 126: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
-	71,  // 127: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
-	121, // 128: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
-	121, // 129: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
-	121, // 130: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
-	71,  // 131: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
-	78,  // 132: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
-	78,  // 133: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
-	121, // 134: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
-	121, // 135: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
-	121, // 136: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
-	83,  // 137: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	83,  // 138: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
-	86,  // 139: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	2,   // 140: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
-	121, // 141: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
-	86,  // 142: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
-	91,  // 143: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
-	121, // 144: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
-	92,  // 145: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	92,  // 146: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
-	92,  // 147: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
-	121, // 148: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
-	3,   // 149: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	121, // 150: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
-	158, // 151: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
-	101, // 152: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
-	156, // 153: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
-	158, // 154: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
-	3,   // 155: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
-	105, // 156: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
-	134, // 157: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
-	132, // 158: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
-	120, // 159: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
-	159, // 160: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
-	121, // 161: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
-	121, // 162: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
-	28,  // 163: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
-	133, // 164: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
-	160, // 165: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
-	7,   // 166: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
-	9,   // 167: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
-	10,  // 168: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
-	21,  // 169: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
-	26,  // 170: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
-	33,  // 171: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
-	35,  // 172: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
-	112, // 173: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
-	37,  // 174: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
-	39,  // 175: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
-	41,  // 176: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
-	43,  // 177: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
-	46,  // 178: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
-	48,  // 179: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
-	50,  // 180: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
-	53,  // 181: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
-	55,  // 182: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
-	99,  // 183: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
-	102, // 184: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
-	161, // 185: homelab.controller.v1.ControllerService.ListFiles:input_type -> homelab.controller.v1.ListFilesRequest
-	104, // 186: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
-	107, // 187: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
-	57,  // 188: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
-	60,  // 189: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
-	62,  // 190: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
-	65,  // 191: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
-	67,  // 192: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
-	69,  // 193: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
-	72,  // 194: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
-	74,  // 195: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
-	76,  // 196: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
-	79,  // 197: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
-	81,  // 198: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
-	84,  // 199: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
-	87,  // 200: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
-	89,  // 201: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
-	93,  // 202: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
-	95,  // 203: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
-	97,  // 204: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
-	110, // 205: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
-	8,   // 206: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
-	12,  // 207: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
-	11,  // 208: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
-	22,  // 209: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
-	27,  // 210: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
-	34,  // 211: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
-	36,  // 212: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
-	113, // 213: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
-	38,  // 214: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
-	40,  // 215: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
-	42,  // 216: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
-	45,  // 217: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
-	47,  // 218: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
-	49,  // 219: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
-	51,  // 220: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
-	54,  // 221: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
-	56,  // 222: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
-	100, // 223: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
-	103, // 224: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
-	162, // 225: homelab.controller.v1.ControllerService.ListFiles:output_type -> homelab.controller.v1.ListFilesResponse
-	106, // 226: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
-	108, // 227: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
-	58,  // 228: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
-	61,  // 229: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
-	63,  // 230: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
-	66,  // 231: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
-	68,  // 232: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
-	70,  // 233: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
-	73,  // 234: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
-	75,  // 235: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
-	77,  // 236: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
-	80,  // 237: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
-	82,  // 238: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
-	85,  // 239: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
-	88,  // 240: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
-	90,  // 241: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
-	94,  // 242: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
-	96,  // 243: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
-	98,  // 244: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
-	111, // 245: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
-	206, // [206:246] is the sub-list for method output_type
-	166, // [166:206] is the sub-list for method input_type
-	166, // [166:166] is the sub-list for extension type_name
-	166, // [166:166] is the sub-list for extension extendee
-	0,   // [0:166] is the sub-list for field type_name
+	139, // 38: homelab.controller.v1.GuestStatus.file_losses:type_name -> homelab.v1.FileLoss
+	140, // 39: homelab.controller.v1.GuestStatus.stale_archive:type_name -> homelab.v1.ArchiveTime
+	141, // 40: homelab.controller.v1.ClusterStatus.api:type_name -> homelab.v1.Fact
+	142, // 41: homelab.controller.v1.ClusterStatus.nodes:type_name -> homelab.v1.Node
+	141, // 42: homelab.controller.v1.ClusterStatus.etcd:type_name -> homelab.v1.Fact
+	20,  // 43: homelab.controller.v1.ClusterStatus.members:type_name -> homelab.controller.v1.MemberStatus
+	19,  // 44: homelab.controller.v1.ClusterStatus.findings:type_name -> homelab.controller.v1.ClusterFinding
+	121, // 45: homelab.controller.v1.ClusterStatus.last_snapshot:type_name -> google.protobuf.Timestamp
+	143, // 46: homelab.controller.v1.ClusterStatus.etcd_space:type_name -> homelab.v1.EtcdSpace
+	141, // 47: homelab.controller.v1.ClusterStatus.vip_answers:type_name -> homelab.v1.Fact
+	18,  // 48: homelab.controller.v1.ClusterStatus.voter_count:type_name -> homelab.controller.v1.VoterCount
+	109, // 49: homelab.controller.v1.ClusterStatus.missing_volumes:type_name -> homelab.controller.v1.MissingVolume
+	144, // 50: homelab.controller.v1.ClusterStatus.datastore:type_name -> homelab.v1.Datastore
+	17,  // 51: homelab.controller.v1.ClusterStatus.rehearsal:type_name -> homelab.controller.v1.RestoreRehearsal
+	135, // 52: homelab.controller.v1.ClusterStatus.volumes:type_name -> homelab.v1.VolumeStatus
+	121, // 53: homelab.controller.v1.ClusterStatus.volumes_listed:type_name -> google.protobuf.Timestamp
+	134, // 54: homelab.controller.v1.ClusterStatus.failed_conversion:type_name -> homelab.v1.Note
+	134, // 55: homelab.controller.v1.ClusterStatus.damaged_etcd:type_name -> homelab.v1.Note
+	145, // 56: homelab.controller.v1.ClusterStatus.add_on_faults:type_name -> homelab.v1.AddOnFault
+	146, // 57: homelab.controller.v1.ClusterStatus.applications:type_name -> homelab.v1.Application
+	135, // 58: homelab.controller.v1.ClusterStatus.deleted_volumes:type_name -> homelab.v1.VolumeStatus
+	134, // 59: homelab.controller.v1.RestoreRehearsal.obstacles:type_name -> homelab.v1.Note
+	134, // 60: homelab.controller.v1.RestoreRehearsal.remark:type_name -> homelab.v1.Note
+	131, // 61: homelab.controller.v1.ClusterFinding.ways_out:type_name -> homelab.v1.WayOut
+	147, // 62: homelab.controller.v1.MemberStatus.member:type_name -> homelab.v1.EtcdMember
+	123, // 63: homelab.controller.v1.StatusResponse.hosts:type_name -> homelab.v1.HostStatus
+	13,  // 64: homelab.controller.v1.StatusResponse.guests:type_name -> homelab.controller.v1.GuestStatus
+	16,  // 65: homelab.controller.v1.StatusResponse.cluster:type_name -> homelab.controller.v1.ClusterStatus
+	121, // 66: homelab.controller.v1.StatusResponse.at:type_name -> google.protobuf.Timestamp
+	31,  // 67: homelab.controller.v1.StatusResponse.images:type_name -> homelab.controller.v1.ImageStatus
+	78,  // 68: homelab.controller.v1.StatusResponse.ending:type_name -> homelab.controller.v1.CertificateStatus
+	148, // 69: homelab.controller.v1.StatusResponse.kept:type_name -> homelab.v1.KeptDisk
+	13,  // 70: homelab.controller.v1.StatusResponse.dropped:type_name -> homelab.controller.v1.GuestStatus
+	114, // 71: homelab.controller.v1.StatusResponse.first_seen:type_name -> homelab.controller.v1.StatusResponse.FirstSeenEntry
+	115, // 72: homelab.controller.v1.StatusResponse.silent_controllers:type_name -> homelab.controller.v1.StatusResponse.SilentControllersEntry
+	101, // 73: homelab.controller.v1.StatusResponse.backups:type_name -> homelab.controller.v1.BackupStatus
+	29,  // 74: homelab.controller.v1.StatusResponse.spec_state:type_name -> homelab.controller.v1.SpecState
+	22,  // 75: homelab.controller.v1.StatusResponse.other_specs:type_name -> homelab.controller.v1.StatusResponse
+	116, // 76: homelab.controller.v1.StatusResponse.advice:type_name -> homelab.controller.v1.StatusResponse.AdviceEntry
+	25,  // 77: homelab.controller.v1.StatusResponse.selftest:type_name -> homelab.controller.v1.SelftestStatus
+	117, // 78: homelab.controller.v1.StatusResponse.blocking_updates:type_name -> homelab.controller.v1.StatusResponse.BlockingUpdatesEntry
+	24,  // 79: homelab.controller.v1.StatusResponse.changed_networks:type_name -> homelab.controller.v1.ChangedNetwork
+	23,  // 80: homelab.controller.v1.StatusResponse.alerting:type_name -> homelab.controller.v1.Alerting
+	118, // 81: homelab.controller.v1.StatusResponse.notify_failures:type_name -> homelab.controller.v1.StatusResponse.NotifyFailuresEntry
+	134, // 82: homelab.controller.v1.ChangedNetwork.note:type_name -> homelab.v1.Note
+	121, // 83: homelab.controller.v1.SelftestStatus.since:type_name -> google.protobuf.Timestamp
+	131, // 84: homelab.controller.v1.Advice.ways_out:type_name -> homelab.v1.WayOut
+	30,  // 85: homelab.controller.v1.SpecState.goal:type_name -> homelab.controller.v1.GoalStatus
+	149, // 86: homelab.controller.v1.SpecState.missing_workloads:type_name -> homelab.v1.WorkloadState
+	30,  // 87: homelab.controller.v1.SpecState.failed_goal:type_name -> homelab.controller.v1.GoalStatus
+	150, // 88: homelab.controller.v1.SpecState.pods:type_name -> homelab.v1.PodFindings
+	151, // 89: homelab.controller.v1.SpecState.backup_space:type_name -> homelab.v1.BackupSpace
+	152, // 90: homelab.controller.v1.SpecState.unpruned:type_name -> homelab.v1.UnprunedArchive
+	153, // 91: homelab.controller.v1.SpecState.handovers:type_name -> homelab.v1.JobHandover
+	121, // 92: homelab.controller.v1.GoalStatus.since:type_name -> google.protobuf.Timestamp
+	131, // 93: homelab.controller.v1.GoalStatus.ways_out:type_name -> homelab.v1.WayOut
+	154, // 94: homelab.controller.v1.ImageStatus.type:type_name -> homelab.v1.ImageType
+	155, // 95: homelab.controller.v1.ImageStatus.verification:type_name -> homelab.v1.Verification
+	121, // 96: homelab.controller.v1.RunRecord.started:type_name -> google.protobuf.Timestamp
+	121, // 97: homelab.controller.v1.RunRecord.ended:type_name -> google.protobuf.Timestamp
+	125, // 98: homelab.controller.v1.RunRecord.summary:type_name -> homelab.v1.Summary
+	32,  // 99: homelab.controller.v1.ListRunsResponse.runs:type_name -> homelab.controller.v1.RunRecord
+	124, // 100: homelab.controller.v1.FollowRunResponse.event:type_name -> homelab.v1.Event
+	32,  // 101: homelab.controller.v1.FollowRunResponse.record:type_name -> homelab.controller.v1.RunRecord
+	121, // 102: homelab.controller.v1.WhyEntry.time:type_name -> google.protobuf.Timestamp
+	44,  // 103: homelab.controller.v1.WhyResponse.entries:type_name -> homelab.controller.v1.WhyEntry
+	13,  // 104: homelab.controller.v1.WhyResponse.now:type_name -> homelab.controller.v1.GuestStatus
+	30,  // 105: homelab.controller.v1.PauseResponse.ended:type_name -> homelab.controller.v1.GoalStatus
+	156, // 106: homelab.controller.v1.OrphansResponse.orphans:type_name -> homelab.v1.Orphan
+	134, // 107: homelab.controller.v1.OrphansResponse.unknown:type_name -> homelab.v1.Note
+	52,  // 108: homelab.controller.v1.OrphansResponse.holders:type_name -> homelab.controller.v1.HolderStatus
+	148, // 109: homelab.controller.v1.OrphansResponse.kept:type_name -> homelab.v1.KeptDisk
+	157, // 110: homelab.controller.v1.HolderStatus.disks:type_name -> homelab.v1.Disk
+	158, // 111: homelab.controller.v1.ListSnapshotsResponse.snapshots:type_name -> homelab.v1.Snapshot
+	134, // 112: homelab.controller.v1.ListSnapshotsResponse.unknown:type_name -> homelab.v1.Note
+	119, // 113: homelab.controller.v1.ListSnapshotsResponse.specs:type_name -> homelab.controller.v1.ListSnapshotsResponse.SpecsEntry
+	158, // 114: homelab.controller.v1.DeleteSnapshotsRequest.snapshots:type_name -> homelab.v1.Snapshot
+	158, // 115: homelab.controller.v1.DeleteSnapshotsResponse.deleted:type_name -> homelab.v1.Snapshot
+	134, // 116: homelab.controller.v1.DeleteSnapshotsResponse.left:type_name -> homelab.v1.Note
+	121, // 117: homelab.controller.v1.ListAuditRequest.since:type_name -> google.protobuf.Timestamp
+	59,  // 118: homelab.controller.v1.ListAuditResponse.entries:type_name -> homelab.controller.v1.AuditEntry
+	121, // 119: homelab.controller.v1.AuditEntry.time:type_name -> google.protobuf.Timestamp
+	121, // 120: homelab.controller.v1.AuditEntry.ended:type_name -> google.protobuf.Timestamp
+	71,  // 121: homelab.controller.v1.RevokeCertificateResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	64,  // 122: homelab.controller.v1.RevokeCertificateResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	159, // 123: homelab.controller.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	64,  // 124: homelab.controller.v1.CreateTokenResponse.status:type_name -> homelab.controller.v1.TokenStatus
+	121, // 125: homelab.controller.v1.TokenStatus.created:type_name -> google.protobuf.Timestamp
+	121, // 126: homelab.controller.v1.TokenStatus.expires:type_name -> google.protobuf.Timestamp
+	121, // 127: homelab.controller.v1.TokenStatus.used:type_name -> google.protobuf.Timestamp
+	64,  // 128: homelab.controller.v1.ListTokensResponse.tokens:type_name -> homelab.controller.v1.TokenStatus
+	71,  // 129: homelab.controller.v1.CreateSessionResponse.status:type_name -> homelab.controller.v1.SessionStatus
+	121, // 130: homelab.controller.v1.SessionStatus.created:type_name -> google.protobuf.Timestamp
+	121, // 131: homelab.controller.v1.SessionStatus.opened:type_name -> google.protobuf.Timestamp
+	121, // 132: homelab.controller.v1.SessionStatus.expires:type_name -> google.protobuf.Timestamp
+	71,  // 133: homelab.controller.v1.ListSessionsResponse.sessions:type_name -> homelab.controller.v1.SessionStatus
+	78,  // 134: homelab.controller.v1.TrustResponse.authorities:type_name -> homelab.controller.v1.CertificateStatus
+	78,  // 135: homelab.controller.v1.TrustResponse.certificates:type_name -> homelab.controller.v1.CertificateStatus
+	121, // 136: homelab.controller.v1.CertificateStatus.not_before:type_name -> google.protobuf.Timestamp
+	121, // 137: homelab.controller.v1.CertificateStatus.not_after:type_name -> google.protobuf.Timestamp
+	121, // 138: homelab.controller.v1.CertificateStatus.revoked:type_name -> google.protobuf.Timestamp
+	83,  // 139: homelab.controller.v1.OfferRootResponse.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	83,  // 140: homelab.controller.v1.AddRootRequest.issuing:type_name -> homelab.controller.v1.IssuingCertificate
+	86,  // 141: homelab.controller.v1.AddRootResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	2,   // 142: homelab.controller.v1.TrustHolder.state:type_name -> homelab.controller.v1.TrustState
+	121, // 143: homelab.controller.v1.TrustHolder.not_after:type_name -> google.protobuf.Timestamp
+	86,  // 144: homelab.controller.v1.DropRootsResponse.holders:type_name -> homelab.controller.v1.TrustHolder
+	91,  // 145: homelab.controller.v1.TestNotificationsResponse.results:type_name -> homelab.controller.v1.NotificationResult
+	121, // 146: homelab.controller.v1.NotifyUrl.added:type_name -> google.protobuf.Timestamp
+	92,  // 147: homelab.controller.v1.AddNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	92,  // 148: homelab.controller.v1.ListNotifyUrlsResponse.urls:type_name -> homelab.controller.v1.NotifyUrl
+	92,  // 149: homelab.controller.v1.RemoveNotifyUrlResponse.url:type_name -> homelab.controller.v1.NotifyUrl
+	121, // 150: homelab.controller.v1.GetSpecResponse.at:type_name -> google.protobuf.Timestamp
+	3,   // 151: homelab.controller.v1.BackupStatus.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	121, // 152: homelab.controller.v1.BackupStatus.at:type_name -> google.protobuf.Timestamp
+	160, // 153: homelab.controller.v1.CreateBackupResponse.file:type_name -> homelab.v1.BackupFile
+	101, // 154: homelab.controller.v1.CreateBackupResponse.places:type_name -> homelab.controller.v1.BackupStatus
+	158, // 155: homelab.controller.v1.CreateBackupResponse.snapshots:type_name -> homelab.v1.Snapshot
+	160, // 156: homelab.controller.v1.BackupCopy.file:type_name -> homelab.v1.BackupFile
+	3,   // 157: homelab.controller.v1.BackupCopy.kind:type_name -> homelab.controller.v1.BackupPlaceKind
+	105, // 158: homelab.controller.v1.ListBackupsResponse.copies:type_name -> homelab.controller.v1.BackupCopy
+	134, // 159: homelab.controller.v1.ListBackupsResponse.unknown:type_name -> homelab.v1.Note
+	132, // 160: homelab.controller.v1.MissingVolume.volume:type_name -> homelab.v1.LocalVolume
+	120, // 161: homelab.controller.v1.InspectK3sResponse.k3s:type_name -> homelab.controller.v1.InspectK3sResponse.K3sEntry
+	161, // 162: homelab.controller.v1.DescribeHostResponse.parts:type_name -> homelab.v1.Evidence
+	121, // 163: homelab.controller.v1.StatusResponse.FirstSeenEntry.value:type_name -> google.protobuf.Timestamp
+	121, // 164: homelab.controller.v1.StatusResponse.SilentControllersEntry.value:type_name -> google.protobuf.Timestamp
+	28,  // 165: homelab.controller.v1.StatusResponse.AdviceEntry.value:type_name -> homelab.controller.v1.Advice
+	133, // 166: homelab.controller.v1.StatusResponse.BlockingUpdatesEntry.value:type_name -> homelab.v1.Maintenance
+	162, // 167: homelab.controller.v1.InspectK3sResponse.K3sEntry.value:type_name -> homelab.v1.K3sLook
+	7,   // 168: homelab.controller.v1.ControllerService.Plan:input_type -> homelab.controller.v1.PlanRequest
+	9,   // 169: homelab.controller.v1.ControllerService.Apply:input_type -> homelab.controller.v1.ApplyRequest
+	10,  // 170: homelab.controller.v1.ControllerService.StopGoal:input_type -> homelab.controller.v1.StopGoalRequest
+	21,  // 171: homelab.controller.v1.ControllerService.Status:input_type -> homelab.controller.v1.StatusRequest
+	26,  // 172: homelab.controller.v1.ControllerService.HoldSelftest:input_type -> homelab.controller.v1.HoldSelftestRequest
+	33,  // 173: homelab.controller.v1.ControllerService.ListRuns:input_type -> homelab.controller.v1.ListRunsRequest
+	35,  // 174: homelab.controller.v1.ControllerService.FollowRun:input_type -> homelab.controller.v1.FollowRunRequest
+	112, // 175: homelab.controller.v1.ControllerService.DescribeHost:input_type -> homelab.controller.v1.DescribeHostRequest
+	37,  // 176: homelab.controller.v1.ControllerService.Exec:input_type -> homelab.controller.v1.ExecRequest
+	39,  // 177: homelab.controller.v1.ControllerService.Kubeconfig:input_type -> homelab.controller.v1.KubeconfigRequest
+	41,  // 178: homelab.controller.v1.ControllerService.Version:input_type -> homelab.controller.v1.VersionRequest
+	43,  // 179: homelab.controller.v1.ControllerService.Why:input_type -> homelab.controller.v1.WhyRequest
+	46,  // 180: homelab.controller.v1.ControllerService.Pause:input_type -> homelab.controller.v1.PauseRequest
+	48,  // 181: homelab.controller.v1.ControllerService.Resume:input_type -> homelab.controller.v1.ResumeRequest
+	50,  // 182: homelab.controller.v1.ControllerService.Orphans:input_type -> homelab.controller.v1.OrphansRequest
+	53,  // 183: homelab.controller.v1.ControllerService.ListSnapshots:input_type -> homelab.controller.v1.ListSnapshotsRequest
+	55,  // 184: homelab.controller.v1.ControllerService.DeleteSnapshots:input_type -> homelab.controller.v1.DeleteSnapshotsRequest
+	99,  // 185: homelab.controller.v1.ControllerService.GetSpec:input_type -> homelab.controller.v1.GetSpecRequest
+	102, // 186: homelab.controller.v1.ControllerService.CreateBackup:input_type -> homelab.controller.v1.CreateBackupRequest
+	163, // 187: homelab.controller.v1.ControllerService.ListFiles:input_type -> homelab.controller.v1.ListFilesRequest
+	104, // 188: homelab.controller.v1.ControllerService.ListBackups:input_type -> homelab.controller.v1.ListBackupsRequest
+	107, // 189: homelab.controller.v1.ControllerService.GetBackup:input_type -> homelab.controller.v1.GetBackupRequest
+	57,  // 190: homelab.controller.v1.ControllerService.ListAudit:input_type -> homelab.controller.v1.ListAuditRequest
+	60,  // 191: homelab.controller.v1.ControllerService.RevokeCertificate:input_type -> homelab.controller.v1.RevokeCertificateRequest
+	62,  // 192: homelab.controller.v1.ControllerService.CreateToken:input_type -> homelab.controller.v1.CreateTokenRequest
+	65,  // 193: homelab.controller.v1.ControllerService.ListTokens:input_type -> homelab.controller.v1.ListTokensRequest
+	67,  // 194: homelab.controller.v1.ControllerService.RevokeToken:input_type -> homelab.controller.v1.RevokeTokenRequest
+	69,  // 195: homelab.controller.v1.ControllerService.CreateSession:input_type -> homelab.controller.v1.CreateSessionRequest
+	72,  // 196: homelab.controller.v1.ControllerService.ListSessions:input_type -> homelab.controller.v1.ListSessionsRequest
+	74,  // 197: homelab.controller.v1.ControllerService.RevokeSession:input_type -> homelab.controller.v1.RevokeSessionRequest
+	76,  // 198: homelab.controller.v1.ControllerService.Trust:input_type -> homelab.controller.v1.TrustRequest
+	79,  // 199: homelab.controller.v1.ControllerService.RotateGossip:input_type -> homelab.controller.v1.RotateGossipRequest
+	81,  // 200: homelab.controller.v1.ControllerService.OfferRoot:input_type -> homelab.controller.v1.OfferRootRequest
+	84,  // 201: homelab.controller.v1.ControllerService.AddRoot:input_type -> homelab.controller.v1.AddRootRequest
+	87,  // 202: homelab.controller.v1.ControllerService.DropRoots:input_type -> homelab.controller.v1.DropRootsRequest
+	89,  // 203: homelab.controller.v1.ControllerService.TestNotifications:input_type -> homelab.controller.v1.TestNotificationsRequest
+	93,  // 204: homelab.controller.v1.ControllerService.AddNotifyUrl:input_type -> homelab.controller.v1.AddNotifyUrlRequest
+	95,  // 205: homelab.controller.v1.ControllerService.ListNotifyUrls:input_type -> homelab.controller.v1.ListNotifyUrlsRequest
+	97,  // 206: homelab.controller.v1.ControllerService.RemoveNotifyUrl:input_type -> homelab.controller.v1.RemoveNotifyUrlRequest
+	110, // 207: homelab.controller.v1.ControllerService.InspectK3s:input_type -> homelab.controller.v1.InspectK3sRequest
+	8,   // 208: homelab.controller.v1.ControllerService.Plan:output_type -> homelab.controller.v1.PlanResponse
+	12,  // 209: homelab.controller.v1.ControllerService.Apply:output_type -> homelab.controller.v1.ApplyResponse
+	11,  // 210: homelab.controller.v1.ControllerService.StopGoal:output_type -> homelab.controller.v1.StopGoalResponse
+	22,  // 211: homelab.controller.v1.ControllerService.Status:output_type -> homelab.controller.v1.StatusResponse
+	27,  // 212: homelab.controller.v1.ControllerService.HoldSelftest:output_type -> homelab.controller.v1.HoldSelftestResponse
+	34,  // 213: homelab.controller.v1.ControllerService.ListRuns:output_type -> homelab.controller.v1.ListRunsResponse
+	36,  // 214: homelab.controller.v1.ControllerService.FollowRun:output_type -> homelab.controller.v1.FollowRunResponse
+	113, // 215: homelab.controller.v1.ControllerService.DescribeHost:output_type -> homelab.controller.v1.DescribeHostResponse
+	38,  // 216: homelab.controller.v1.ControllerService.Exec:output_type -> homelab.controller.v1.ExecResponse
+	40,  // 217: homelab.controller.v1.ControllerService.Kubeconfig:output_type -> homelab.controller.v1.KubeconfigResponse
+	42,  // 218: homelab.controller.v1.ControllerService.Version:output_type -> homelab.controller.v1.VersionResponse
+	45,  // 219: homelab.controller.v1.ControllerService.Why:output_type -> homelab.controller.v1.WhyResponse
+	47,  // 220: homelab.controller.v1.ControllerService.Pause:output_type -> homelab.controller.v1.PauseResponse
+	49,  // 221: homelab.controller.v1.ControllerService.Resume:output_type -> homelab.controller.v1.ResumeResponse
+	51,  // 222: homelab.controller.v1.ControllerService.Orphans:output_type -> homelab.controller.v1.OrphansResponse
+	54,  // 223: homelab.controller.v1.ControllerService.ListSnapshots:output_type -> homelab.controller.v1.ListSnapshotsResponse
+	56,  // 224: homelab.controller.v1.ControllerService.DeleteSnapshots:output_type -> homelab.controller.v1.DeleteSnapshotsResponse
+	100, // 225: homelab.controller.v1.ControllerService.GetSpec:output_type -> homelab.controller.v1.GetSpecResponse
+	103, // 226: homelab.controller.v1.ControllerService.CreateBackup:output_type -> homelab.controller.v1.CreateBackupResponse
+	164, // 227: homelab.controller.v1.ControllerService.ListFiles:output_type -> homelab.controller.v1.ListFilesResponse
+	106, // 228: homelab.controller.v1.ControllerService.ListBackups:output_type -> homelab.controller.v1.ListBackupsResponse
+	108, // 229: homelab.controller.v1.ControllerService.GetBackup:output_type -> homelab.controller.v1.GetBackupResponse
+	58,  // 230: homelab.controller.v1.ControllerService.ListAudit:output_type -> homelab.controller.v1.ListAuditResponse
+	61,  // 231: homelab.controller.v1.ControllerService.RevokeCertificate:output_type -> homelab.controller.v1.RevokeCertificateResponse
+	63,  // 232: homelab.controller.v1.ControllerService.CreateToken:output_type -> homelab.controller.v1.CreateTokenResponse
+	66,  // 233: homelab.controller.v1.ControllerService.ListTokens:output_type -> homelab.controller.v1.ListTokensResponse
+	68,  // 234: homelab.controller.v1.ControllerService.RevokeToken:output_type -> homelab.controller.v1.RevokeTokenResponse
+	70,  // 235: homelab.controller.v1.ControllerService.CreateSession:output_type -> homelab.controller.v1.CreateSessionResponse
+	73,  // 236: homelab.controller.v1.ControllerService.ListSessions:output_type -> homelab.controller.v1.ListSessionsResponse
+	75,  // 237: homelab.controller.v1.ControllerService.RevokeSession:output_type -> homelab.controller.v1.RevokeSessionResponse
+	77,  // 238: homelab.controller.v1.ControllerService.Trust:output_type -> homelab.controller.v1.TrustResponse
+	80,  // 239: homelab.controller.v1.ControllerService.RotateGossip:output_type -> homelab.controller.v1.RotateGossipResponse
+	82,  // 240: homelab.controller.v1.ControllerService.OfferRoot:output_type -> homelab.controller.v1.OfferRootResponse
+	85,  // 241: homelab.controller.v1.ControllerService.AddRoot:output_type -> homelab.controller.v1.AddRootResponse
+	88,  // 242: homelab.controller.v1.ControllerService.DropRoots:output_type -> homelab.controller.v1.DropRootsResponse
+	90,  // 243: homelab.controller.v1.ControllerService.TestNotifications:output_type -> homelab.controller.v1.TestNotificationsResponse
+	94,  // 244: homelab.controller.v1.ControllerService.AddNotifyUrl:output_type -> homelab.controller.v1.AddNotifyUrlResponse
+	96,  // 245: homelab.controller.v1.ControllerService.ListNotifyUrls:output_type -> homelab.controller.v1.ListNotifyUrlsResponse
+	98,  // 246: homelab.controller.v1.ControllerService.RemoveNotifyUrl:output_type -> homelab.controller.v1.RemoveNotifyUrlResponse
+	111, // 247: homelab.controller.v1.ControllerService.InspectK3s:output_type -> homelab.controller.v1.InspectK3sResponse
+	208, // [208:248] is the sub-list for method output_type
+	168, // [168:208] is the sub-list for method input_type
+	168, // [168:168] is the sub-list for extension type_name
+	168, // [168:168] is the sub-list for extension extendee
+	0,   // [0:168] is the sub-list for field type_name
 }
 
 func init() { file_homelab_controller_v1_controller_proto_init() }

@@ -3857,31 +3857,29 @@ func (*DiscardRestoreResponse_Event) isDiscardRestoreResponse_Part() {}
 
 func (*DiscardRestoreResponse_Vm) isDiscardRestoreResponse_Part() {}
 
-// ProtectArchiveRequest names the backup of a VM.
-type ProtectArchiveRequest struct {
+// ChangeArchiveRequest names the backup of a VM.
+type ChangeArchiveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The archive's volume id.
-	Archive string `protobuf:"bytes,1,opt,name=archive,proto3" json:"archive,omitempty"`
-	// Whether the archive is to be protected.
-	Protected     bool `protobuf:"varint,2,opt,name=protected,proto3" json:"protected,omitempty"`
+	// The change.
+	Change        *v1.ArchiveChange `protobuf:"bytes,1,opt,name=change,proto3" json:"change,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *ProtectArchiveRequest) Reset() {
-	*x = ProtectArchiveRequest{}
+func (x *ChangeArchiveRequest) Reset() {
+	*x = ChangeArchiveRequest{}
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *ProtectArchiveRequest) String() string {
+func (x *ChangeArchiveRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*ProtectArchiveRequest) ProtoMessage() {}
+func (*ChangeArchiveRequest) ProtoMessage() {}
 
-func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
+func (x *ChangeArchiveRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -3893,46 +3891,39 @@ func (x *ProtectArchiveRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use ProtectArchiveRequest.ProtoReflect.Descriptor instead.
-func (*ProtectArchiveRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use ChangeArchiveRequest.ProtoReflect.Descriptor instead.
+func (*ChangeArchiveRequest) Descriptor() ([]byte, []int) {
 	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{52}
 }
 
-func (x *ProtectArchiveRequest) GetArchive() string {
+func (x *ChangeArchiveRequest) GetChange() *v1.ArchiveChange {
 	if x != nil {
-		return x.Archive
+		return x.Change
 	}
-	return ""
+	return nil
 }
 
-func (x *ProtectArchiveRequest) GetProtected() bool {
-	if x != nil {
-		return x.Protected
-	}
-	return false
-}
-
-// ProtectArchiveResponse is empty.
-type ProtectArchiveResponse struct {
+// ChangeArchiveResponse is empty.
+type ChangeArchiveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *ProtectArchiveResponse) Reset() {
-	*x = ProtectArchiveResponse{}
+func (x *ChangeArchiveResponse) Reset() {
+	*x = ChangeArchiveResponse{}
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *ProtectArchiveResponse) String() string {
+func (x *ChangeArchiveResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*ProtectArchiveResponse) ProtoMessage() {}
+func (*ChangeArchiveResponse) ProtoMessage() {}
 
-func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
+func (x *ChangeArchiveResponse) ProtoReflect() protoreflect.Message {
 	mi := &file_homelab_driver_v1_driver_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -3944,8 +3935,8 @@ func (x *ProtectArchiveResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use ProtectArchiveResponse.ProtoReflect.Descriptor instead.
-func (*ProtectArchiveResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use ChangeArchiveResponse.ProtoReflect.Descriptor instead.
+func (*ChangeArchiveResponse) Descriptor() ([]byte, []int) {
 	return file_homelab_driver_v1_driver_proto_rawDescGZIP(), []int{53}
 }
 
@@ -4426,11 +4417,10 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x16DiscardRestoreResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part\"O\n" +
-	"\x15ProtectArchiveRequest\x12\x18\n" +
-	"\aarchive\x18\x01 \x01(\tR\aarchive\x12\x1c\n" +
-	"\tprotected\x18\x02 \x01(\bR\tprotected\"\x18\n" +
-	"\x16ProtectArchiveResponse\"0\n" +
+	"\x04part\"I\n" +
+	"\x14ChangeArchiveRequest\x121\n" +
+	"\x06change\x18\x01 \x01(\v2\x19.homelab.v1.ArchiveChangeR\x06change\"\x17\n" +
+	"\x15ChangeArchiveResponse\"0\n" +
 	"\x14DeleteArchiveRequest\x12\x18\n" +
 	"\aarchive\x18\x01 \x01(\tR\aarchive\"B\n" +
 	"\x15DeleteArchiveResponse\x12)\n" +
@@ -4441,7 +4431,7 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x16RestoreArchiveResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
-	"\x04part2\xac\x14\n" +
+	"\x04part2\xa9\x14\n" +
 	"\rDriverService\x12P\n" +
 	"\aObserve\x12!.homelab.driver.v1.ObserveRequest\x1a\".homelab.driver.v1.ObserveResponse\x12P\n" +
 	"\aInspect\x12!.homelab.driver.v1.InspectRequest\x1a\".homelab.driver.v1.InspectResponse\x12O\n" +
@@ -4455,8 +4445,8 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x05Adopt\x12\x1f.homelab.driver.v1.AdoptRequest\x1a .homelab.driver.v1.AdoptResponse0\x01\x12a\n" +
 	"\fCreateHolder\x12&.homelab.driver.v1.CreateHolderRequest\x1a'.homelab.driver.v1.CreateHolderResponse0\x01\x12U\n" +
 	"\bMoveDisk\x12\".homelab.driver.v1.MoveDiskRequest\x1a#.homelab.driver.v1.MoveDiskResponse0\x01\x12_\n" +
-	"\fListArchives\x12&.homelab.driver.v1.ListArchivesRequest\x1a'.homelab.driver.v1.ListArchivesResponse\x12e\n" +
-	"\x0eProtectArchive\x12(.homelab.driver.v1.ProtectArchiveRequest\x1a).homelab.driver.v1.ProtectArchiveResponse\x12b\n" +
+	"\fListArchives\x12&.homelab.driver.v1.ListArchivesRequest\x1a'.homelab.driver.v1.ListArchivesResponse\x12b\n" +
+	"\rChangeArchive\x12'.homelab.driver.v1.ChangeArchiveRequest\x1a(.homelab.driver.v1.ChangeArchiveResponse\x12b\n" +
 	"\rDeleteArchive\x12'.homelab.driver.v1.DeleteArchiveRequest\x1a(.homelab.driver.v1.DeleteArchiveResponse\x12_\n" +
 	"\fSetBackupJob\x12&.homelab.driver.v1.SetBackupJobRequest\x1a'.homelab.driver.v1.SetBackupJobResponse\x12P\n" +
 	"\aOrphans\x12!.homelab.driver.v1.OrphansRequest\x1a\".homelab.driver.v1.OrphansResponse\x12M\n" +
@@ -4539,8 +4529,8 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*ListArchivesResponse)(nil),   // 49: homelab.driver.v1.ListArchivesResponse
 	(*DiscardRestoreRequest)(nil),  // 50: homelab.driver.v1.DiscardRestoreRequest
 	(*DiscardRestoreResponse)(nil), // 51: homelab.driver.v1.DiscardRestoreResponse
-	(*ProtectArchiveRequest)(nil),  // 52: homelab.driver.v1.ProtectArchiveRequest
-	(*ProtectArchiveResponse)(nil), // 53: homelab.driver.v1.ProtectArchiveResponse
+	(*ChangeArchiveRequest)(nil),   // 52: homelab.driver.v1.ChangeArchiveRequest
+	(*ChangeArchiveResponse)(nil),  // 53: homelab.driver.v1.ChangeArchiveResponse
 	(*DeleteArchiveRequest)(nil),   // 54: homelab.driver.v1.DeleteArchiveRequest
 	(*DeleteArchiveResponse)(nil),  // 55: homelab.driver.v1.DeleteArchiveResponse
 	(*RestoreArchiveRequest)(nil),  // 56: homelab.driver.v1.RestoreArchiveRequest
@@ -4562,8 +4552,9 @@ var file_homelab_driver_v1_driver_proto_goTypes = []any{
 	(*v1.TemplateDisk)(nil),        // 72: homelab.v1.TemplateDisk
 	(*v1.BackupJob)(nil),           // 73: homelab.v1.BackupJob
 	(*v1.Archive)(nil),             // 74: homelab.v1.Archive
-	(*v1.VmRestore)(nil),           // 75: homelab.v1.VmRestore
-	(*v1.ThinPool)(nil),            // 76: homelab.v1.ThinPool
+	(*v1.ArchiveChange)(nil),       // 75: homelab.v1.ArchiveChange
+	(*v1.VmRestore)(nil),           // 76: homelab.v1.VmRestore
+	(*v1.ThinPool)(nil),            // 77: homelab.v1.ThinPool
 }
 var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
 	60,  // 0: homelab.driver.v1.ObserveResponse.vms:type_name -> homelab.v1.VirtualMachine
@@ -4655,75 +4646,76 @@ var file_homelab_driver_v1_driver_proto_depIdxs = []int32{
 	64,  // 86: homelab.driver.v1.DiscardRestoreRequest.plugged_into:type_name -> homelab.v1.Identity
 	67,  // 87: homelab.driver.v1.DiscardRestoreResponse.event:type_name -> homelab.v1.Event
 	60,  // 88: homelab.driver.v1.DiscardRestoreResponse.vm:type_name -> homelab.v1.VirtualMachine
-	67,  // 89: homelab.driver.v1.DeleteArchiveResponse.events:type_name -> homelab.v1.Event
-	64,  // 90: homelab.driver.v1.RestoreArchiveRequest.identity:type_name -> homelab.v1.Identity
-	75,  // 91: homelab.driver.v1.RestoreArchiveRequest.restore:type_name -> homelab.v1.VmRestore
-	67,  // 92: homelab.driver.v1.RestoreArchiveResponse.event:type_name -> homelab.v1.Event
-	60,  // 93: homelab.driver.v1.RestoreArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
-	76,  // 94: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
-	0,   // 95: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
-	2,   // 96: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
-	4,   // 97: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
-	6,   // 98: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
-	8,   // 99: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
-	10,  // 100: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
-	12,  // 101: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
-	14,  // 102: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
-	16,  // 103: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
-	20,  // 104: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
-	22,  // 105: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
-	24,  // 106: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
-	48,  // 107: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
-	52,  // 108: homelab.driver.v1.DriverService.ProtectArchive:input_type -> homelab.driver.v1.ProtectArchiveRequest
-	54,  // 109: homelab.driver.v1.DriverService.DeleteArchive:input_type -> homelab.driver.v1.DeleteArchiveRequest
-	46,  // 110: homelab.driver.v1.DriverService.SetBackupJob:input_type -> homelab.driver.v1.SetBackupJobRequest
-	26,  // 111: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
-	28,  // 112: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
-	30,  // 113: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
-	32,  // 114: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
-	34,  // 115: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
-	36,  // 116: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
-	38,  // 117: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
-	40,  // 118: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
-	42,  // 119: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
-	44,  // 120: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
-	50,  // 121: homelab.driver.v1.DriverService.DiscardRestore:input_type -> homelab.driver.v1.DiscardRestoreRequest
-	56,  // 122: homelab.driver.v1.DriverService.RestoreArchive:input_type -> homelab.driver.v1.RestoreArchiveRequest
-	18,  // 123: homelab.driver.v1.DriverService.BackUp:input_type -> homelab.driver.v1.BackUpRequest
-	1,   // 124: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
-	3,   // 125: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
-	5,   // 126: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
-	7,   // 127: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
-	9,   // 128: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
-	11,  // 129: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
-	13,  // 130: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
-	15,  // 131: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
-	17,  // 132: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
-	21,  // 133: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
-	23,  // 134: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
-	25,  // 135: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
-	49,  // 136: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
-	53,  // 137: homelab.driver.v1.DriverService.ProtectArchive:output_type -> homelab.driver.v1.ProtectArchiveResponse
-	55,  // 138: homelab.driver.v1.DriverService.DeleteArchive:output_type -> homelab.driver.v1.DeleteArchiveResponse
-	47,  // 139: homelab.driver.v1.DriverService.SetBackupJob:output_type -> homelab.driver.v1.SetBackupJobResponse
-	27,  // 140: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
-	29,  // 141: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
-	31,  // 142: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
-	33,  // 143: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
-	35,  // 144: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
-	37,  // 145: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
-	39,  // 146: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
-	41,  // 147: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
-	43,  // 148: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
-	45,  // 149: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
-	51,  // 150: homelab.driver.v1.DriverService.DiscardRestore:output_type -> homelab.driver.v1.DiscardRestoreResponse
-	57,  // 151: homelab.driver.v1.DriverService.RestoreArchive:output_type -> homelab.driver.v1.RestoreArchiveResponse
-	19,  // 152: homelab.driver.v1.DriverService.BackUp:output_type -> homelab.driver.v1.BackUpResponse
-	124, // [124:153] is the sub-list for method output_type
-	95,  // [95:124] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	75,  // 89: homelab.driver.v1.ChangeArchiveRequest.change:type_name -> homelab.v1.ArchiveChange
+	67,  // 90: homelab.driver.v1.DeleteArchiveResponse.events:type_name -> homelab.v1.Event
+	64,  // 91: homelab.driver.v1.RestoreArchiveRequest.identity:type_name -> homelab.v1.Identity
+	76,  // 92: homelab.driver.v1.RestoreArchiveRequest.restore:type_name -> homelab.v1.VmRestore
+	67,  // 93: homelab.driver.v1.RestoreArchiveResponse.event:type_name -> homelab.v1.Event
+	60,  // 94: homelab.driver.v1.RestoreArchiveResponse.vm:type_name -> homelab.v1.VirtualMachine
+	77,  // 95: homelab.driver.v1.ObserveResponse.ThinPoolsEntry.value:type_name -> homelab.v1.ThinPool
+	0,   // 96: homelab.driver.v1.DriverService.Observe:input_type -> homelab.driver.v1.ObserveRequest
+	2,   // 97: homelab.driver.v1.DriverService.Inspect:input_type -> homelab.driver.v1.InspectRequest
+	4,   // 98: homelab.driver.v1.DriverService.Create:input_type -> homelab.driver.v1.CreateRequest
+	6,   // 99: homelab.driver.v1.DriverService.Update:input_type -> homelab.driver.v1.UpdateRequest
+	8,   // 100: homelab.driver.v1.DriverService.Start:input_type -> homelab.driver.v1.StartRequest
+	10,  // 101: homelab.driver.v1.DriverService.Stop:input_type -> homelab.driver.v1.StopRequest
+	12,  // 102: homelab.driver.v1.DriverService.Destroy:input_type -> homelab.driver.v1.DestroyRequest
+	14,  // 103: homelab.driver.v1.DriverService.Exec:input_type -> homelab.driver.v1.ExecRequest
+	16,  // 104: homelab.driver.v1.DriverService.Reset:input_type -> homelab.driver.v1.ResetRequest
+	20,  // 105: homelab.driver.v1.DriverService.Adopt:input_type -> homelab.driver.v1.AdoptRequest
+	22,  // 106: homelab.driver.v1.DriverService.CreateHolder:input_type -> homelab.driver.v1.CreateHolderRequest
+	24,  // 107: homelab.driver.v1.DriverService.MoveDisk:input_type -> homelab.driver.v1.MoveDiskRequest
+	48,  // 108: homelab.driver.v1.DriverService.ListArchives:input_type -> homelab.driver.v1.ListArchivesRequest
+	52,  // 109: homelab.driver.v1.DriverService.ChangeArchive:input_type -> homelab.driver.v1.ChangeArchiveRequest
+	54,  // 110: homelab.driver.v1.DriverService.DeleteArchive:input_type -> homelab.driver.v1.DeleteArchiveRequest
+	46,  // 111: homelab.driver.v1.DriverService.SetBackupJob:input_type -> homelab.driver.v1.SetBackupJobRequest
+	26,  // 112: homelab.driver.v1.DriverService.Orphans:input_type -> homelab.driver.v1.OrphansRequest
+	28,  // 113: homelab.driver.v1.DriverService.Config:input_type -> homelab.driver.v1.ConfigRequest
+	30,  // 114: homelab.driver.v1.DriverService.CreateTemplate:input_type -> homelab.driver.v1.CreateTemplateRequest
+	32,  // 115: homelab.driver.v1.DriverService.AllowContent:input_type -> homelab.driver.v1.AllowContentRequest
+	34,  // 116: homelab.driver.v1.DriverService.Storages:input_type -> homelab.driver.v1.StoragesRequest
+	36,  // 117: homelab.driver.v1.DriverService.CheckDestroy:input_type -> homelab.driver.v1.CheckDestroyRequest
+	38,  // 118: homelab.driver.v1.DriverService.Migrate:input_type -> homelab.driver.v1.MigrateRequest
+	40,  // 119: homelab.driver.v1.DriverService.TryStorages:input_type -> homelab.driver.v1.TryStoragesRequest
+	42,  // 120: homelab.driver.v1.DriverService.SetCloudInit:input_type -> homelab.driver.v1.SetCloudInitRequest
+	44,  // 121: homelab.driver.v1.DriverService.CopyTemplate:input_type -> homelab.driver.v1.CopyTemplateRequest
+	50,  // 122: homelab.driver.v1.DriverService.DiscardRestore:input_type -> homelab.driver.v1.DiscardRestoreRequest
+	56,  // 123: homelab.driver.v1.DriverService.RestoreArchive:input_type -> homelab.driver.v1.RestoreArchiveRequest
+	18,  // 124: homelab.driver.v1.DriverService.BackUp:input_type -> homelab.driver.v1.BackUpRequest
+	1,   // 125: homelab.driver.v1.DriverService.Observe:output_type -> homelab.driver.v1.ObserveResponse
+	3,   // 126: homelab.driver.v1.DriverService.Inspect:output_type -> homelab.driver.v1.InspectResponse
+	5,   // 127: homelab.driver.v1.DriverService.Create:output_type -> homelab.driver.v1.CreateResponse
+	7,   // 128: homelab.driver.v1.DriverService.Update:output_type -> homelab.driver.v1.UpdateResponse
+	9,   // 129: homelab.driver.v1.DriverService.Start:output_type -> homelab.driver.v1.StartResponse
+	11,  // 130: homelab.driver.v1.DriverService.Stop:output_type -> homelab.driver.v1.StopResponse
+	13,  // 131: homelab.driver.v1.DriverService.Destroy:output_type -> homelab.driver.v1.DestroyResponse
+	15,  // 132: homelab.driver.v1.DriverService.Exec:output_type -> homelab.driver.v1.ExecResponse
+	17,  // 133: homelab.driver.v1.DriverService.Reset:output_type -> homelab.driver.v1.ResetResponse
+	21,  // 134: homelab.driver.v1.DriverService.Adopt:output_type -> homelab.driver.v1.AdoptResponse
+	23,  // 135: homelab.driver.v1.DriverService.CreateHolder:output_type -> homelab.driver.v1.CreateHolderResponse
+	25,  // 136: homelab.driver.v1.DriverService.MoveDisk:output_type -> homelab.driver.v1.MoveDiskResponse
+	49,  // 137: homelab.driver.v1.DriverService.ListArchives:output_type -> homelab.driver.v1.ListArchivesResponse
+	53,  // 138: homelab.driver.v1.DriverService.ChangeArchive:output_type -> homelab.driver.v1.ChangeArchiveResponse
+	55,  // 139: homelab.driver.v1.DriverService.DeleteArchive:output_type -> homelab.driver.v1.DeleteArchiveResponse
+	47,  // 140: homelab.driver.v1.DriverService.SetBackupJob:output_type -> homelab.driver.v1.SetBackupJobResponse
+	27,  // 141: homelab.driver.v1.DriverService.Orphans:output_type -> homelab.driver.v1.OrphansResponse
+	29,  // 142: homelab.driver.v1.DriverService.Config:output_type -> homelab.driver.v1.ConfigResponse
+	31,  // 143: homelab.driver.v1.DriverService.CreateTemplate:output_type -> homelab.driver.v1.CreateTemplateResponse
+	33,  // 144: homelab.driver.v1.DriverService.AllowContent:output_type -> homelab.driver.v1.AllowContentResponse
+	35,  // 145: homelab.driver.v1.DriverService.Storages:output_type -> homelab.driver.v1.StoragesResponse
+	37,  // 146: homelab.driver.v1.DriverService.CheckDestroy:output_type -> homelab.driver.v1.CheckDestroyResponse
+	39,  // 147: homelab.driver.v1.DriverService.Migrate:output_type -> homelab.driver.v1.MigrateResponse
+	41,  // 148: homelab.driver.v1.DriverService.TryStorages:output_type -> homelab.driver.v1.TryStoragesResponse
+	43,  // 149: homelab.driver.v1.DriverService.SetCloudInit:output_type -> homelab.driver.v1.SetCloudInitResponse
+	45,  // 150: homelab.driver.v1.DriverService.CopyTemplate:output_type -> homelab.driver.v1.CopyTemplateResponse
+	51,  // 151: homelab.driver.v1.DriverService.DiscardRestore:output_type -> homelab.driver.v1.DiscardRestoreResponse
+	57,  // 152: homelab.driver.v1.DriverService.RestoreArchive:output_type -> homelab.driver.v1.RestoreArchiveResponse
+	19,  // 153: homelab.driver.v1.DriverService.BackUp:output_type -> homelab.driver.v1.BackUpResponse
+	125, // [125:154] is the sub-list for method output_type
+	96,  // [96:125] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_homelab_driver_v1_driver_proto_init() }

@@ -34,7 +34,7 @@ const (
 	DriverService_CreateHolder_FullMethodName   = "/homelab.driver.v1.DriverService/CreateHolder"
 	DriverService_MoveDisk_FullMethodName       = "/homelab.driver.v1.DriverService/MoveDisk"
 	DriverService_ListArchives_FullMethodName   = "/homelab.driver.v1.DriverService/ListArchives"
-	DriverService_ProtectArchive_FullMethodName = "/homelab.driver.v1.DriverService/ProtectArchive"
+	DriverService_ChangeArchive_FullMethodName  = "/homelab.driver.v1.DriverService/ChangeArchive"
 	DriverService_DeleteArchive_FullMethodName  = "/homelab.driver.v1.DriverService/DeleteArchive"
 	DriverService_SetBackupJob_FullMethodName   = "/homelab.driver.v1.DriverService/SetBackupJob"
 	DriverService_Orphans_FullMethodName        = "/homelab.driver.v1.DriverService/Orphans"
@@ -89,8 +89,8 @@ type DriverServiceClient interface {
 	MoveDisk(ctx context.Context, in *MoveDiskRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[MoveDiskResponse], error)
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
-	// ProtectArchive protects the backup of a VM from pruning, or ends that protection. Optional.
-	ProtectArchive(ctx context.Context, in *ProtectArchiveRequest, opts ...grpc.CallOption) (*ProtectArchiveResponse, error)
+	// ChangeArchive changes the notes and the protection of a VM's backup. Optional.
+	ChangeArchive(ctx context.Context, in *ChangeArchiveRequest, opts ...grpc.CallOption) (*ChangeArchiveResponse, error)
 	// DeleteArchive deletes the backup of a VM, unless it is protected. Optional.
 	DeleteArchive(ctx context.Context, in *DeleteArchiveRequest, opts ...grpc.CallOption) (*DeleteArchiveResponse, error)
 	// SetBackupJob creates, changes or removes a backup job. Optional.
@@ -344,10 +344,10 @@ func (c *driverServiceClient) ListArchives(ctx context.Context, in *ListArchives
 	return out, nil
 }
 
-func (c *driverServiceClient) ProtectArchive(ctx context.Context, in *ProtectArchiveRequest, opts ...grpc.CallOption) (*ProtectArchiveResponse, error) {
+func (c *driverServiceClient) ChangeArchive(ctx context.Context, in *ChangeArchiveRequest, opts ...grpc.CallOption) (*ChangeArchiveResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ProtectArchiveResponse)
-	err := c.cc.Invoke(ctx, DriverService_ProtectArchive_FullMethodName, in, out, cOpts...)
+	out := new(ChangeArchiveResponse)
+	err := c.cc.Invoke(ctx, DriverService_ChangeArchive_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -613,8 +613,8 @@ type DriverServiceServer interface {
 	MoveDisk(*MoveDiskRequest, grpc.ServerStreamingServer[MoveDiskResponse]) error
 	// ListArchives lists the backups of VMs on a storage. It starts processes, and can wake the storage.
 	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
-	// ProtectArchive protects the backup of a VM from pruning, or ends that protection. Optional.
-	ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error)
+	// ChangeArchive changes the notes and the protection of a VM's backup. Optional.
+	ChangeArchive(context.Context, *ChangeArchiveRequest) (*ChangeArchiveResponse, error)
 	// DeleteArchive deletes the backup of a VM, unless it is protected. Optional.
 	DeleteArchive(context.Context, *DeleteArchiveRequest) (*DeleteArchiveResponse, error)
 	// SetBackupJob creates, changes or removes a backup job. Optional.
@@ -696,8 +696,8 @@ func (UnimplementedDriverServiceServer) MoveDisk(*MoveDiskRequest, grpc.ServerSt
 func (UnimplementedDriverServiceServer) ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListArchives not implemented")
 }
-func (UnimplementedDriverServiceServer) ProtectArchive(context.Context, *ProtectArchiveRequest) (*ProtectArchiveResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ProtectArchive not implemented")
+func (UnimplementedDriverServiceServer) ChangeArchive(context.Context, *ChangeArchiveRequest) (*ChangeArchiveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeArchive not implemented")
 }
 func (UnimplementedDriverServiceServer) DeleteArchive(context.Context, *DeleteArchiveRequest) (*DeleteArchiveResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteArchive not implemented")
@@ -936,20 +936,20 @@ func _DriverService_ListArchives_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
-func _DriverService_ProtectArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ProtectArchiveRequest)
+func _DriverService_ChangeArchive_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeArchiveRequest)
 	if err := dec(in); err != nil {
 		return nil, err
 	}
 	if interceptor == nil {
-		return srv.(DriverServiceServer).ProtectArchive(ctx, in)
+		return srv.(DriverServiceServer).ChangeArchive(ctx, in)
 	}
 	info := &grpc.UnaryServerInfo{
 		Server:     srv,
-		FullMethod: DriverService_ProtectArchive_FullMethodName,
+		FullMethod: DriverService_ChangeArchive_FullMethodName,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(DriverServiceServer).ProtectArchive(ctx, req.(*ProtectArchiveRequest))
+		return srv.(DriverServiceServer).ChangeArchive(ctx, req.(*ChangeArchiveRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1192,8 +1192,8 @@ var DriverService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _DriverService_ListArchives_Handler,
 		},
 		{
-			MethodName: "ProtectArchive",
-			Handler:    _DriverService_ProtectArchive_Handler,
+			MethodName: "ChangeArchive",
+			Handler:    _DriverService_ChangeArchive_Handler,
 		},
 		{
 			MethodName: "DeleteArchive",

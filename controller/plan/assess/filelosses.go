@@ -1,0 +1,83 @@
+package assess
+
+import (
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/present/words"
+)
+
+// deletedClaimPeriod is how long an archive is held for deleted claims.
+const deletedClaimPeriod = 30 * 24 * time.Hour
+
+// FileLossesOf returns the open losses of a guest's volumes, oldest first. A loss needs an archive that can bring the files back.
+func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
+	history := st.Desired.BackupHistories[g.UUID]
+	if !history.HasLosses() {
+		return nil
+	}
+
+	for _, v := range st.DataToTest(g) {
+		folder := history.Folders[v.GetPath()]
+		for _, loss := range folder.Losses {
+			held, ok := folder.FindHeld(loss, func(at int64) bool { return findArchiveAt(v, at) != nil })
+			if ok && !v.GetLost() { // a lost volume has its own problem and hold
+				all = append(all, &homelabv1.FileLoss{
+					Name: words.TargetOf(v), Folder: v.GetPath(), Had: totalsMessage(held.Totals), Left: totalsMessage(loss.Totals),
+					Noticed: timestamppb.New(time.Unix(loss.At, 0)), Held: findArchiveAt(v, held.At),
+				})
+			}
+		}
+	}
+
+	slices.SortStableFunc(all, func(a, b *homelabv1.FileLoss) int { return a.GetNoticed().AsTime().Compare(b.GetNoticed().AsTime()) })
+	return all
+}
+
+func findArchiveAt(v *homelabv1.VolumeStatus, at int64) *homelabv1.ArchiveTime {
+	if i := slices.IndexFunc(v.GetArchives(), func(a *homelabv1.ArchiveTime) bool { return a.GetAt().GetSeconds() == at }); i >= 0 {
+		return v.GetArchives()[i]
+	}
+	return nil
+}
+
+func totalsMessage(t records.Totals) *homelabv1.FileTotals {
+	return &homelabv1.FileTotals{Files: t.Files, Bytes: t.Bytes}
+}
+
+// findArchiveOfDeletedClaims returns the volume id of the archive with most bytes of the guest's recently deleted claims, or "". Without a
+// file list, a claim counts as one byte.
+func (st *State) findArchiveOfDeletedClaims(g *Guest) string {
+	bytes := map[string]int64{}
+	var archives []*homelabv1.ArchiveTime
+	for i, v := range st.DeletedVolumes() {
+		periods := st.Volumes().Deleted[i].Periods
+		isBack := slices.ContainsFunc(st.CoverageOf(g.Name), func(present *homelabv1.VolumeStatus) bool { return present.GetPath() == v.GetPath() })
+		if v.GetGuest() != g.Name || isBack || len(periods) == 0 || st.Now.Sub(periods[len(periods)-1].To) > deletedClaimPeriod {
+			continue
+		}
+
+		counts := st.Desired.BackupHistories[g.UUID].Folders[v.GetPath()].Counts
+		for _, a := range v.GetArchives() {
+			archives = append(archives, a)
+			if at := slices.IndexFunc(counts, func(c records.Count) bool { return c.At == a.GetAt().GetSeconds() }); at >= 0 {
+				bytes[a.GetVolid()] += counts[at].Bytes
+			} else {
+				bytes[a.GetVolid()]++
+			}
+		}
+	}
+
+	var best *homelabv1.ArchiveTime
+	for _, a := range archives {
+		more := bytes[a.GetVolid()] - bytes[best.GetVolid()]
+		if more > 0 || (more == 0 && best != nil && a.GetAt().AsTime().After(best.GetAt().AsTime())) {
+			best = a
+		}
+	}
+	return best.GetVolid()
+}

@@ -1,0 +1,109 @@
+package plan_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/test/expect"
+)
+
+// afterPruning returns the words and the flag that an archive has after the pruning, or "deleted".
+func (w jobWorld) afterPruning(a *homelabv1.Archive, change func(*assess.Desired)) string {
+	p := w.PlanWith(func(want *assess.Desired) {
+		want.Operation = &assess.Operation{Kind: assess.OpPruneArchives}
+		change(want)
+	})
+
+	result := &homelabv1.ArchiveChange{Words: a.GetWords(), Protected: a.GetProtected()}
+	for _, s := range p.GetSteps() {
+		for _, deleted := range s.GetPruning().GetDeletes() {
+			if deleted.GetVolid() == a.GetVolid() {
+				return "deleted"
+			}
+		}
+		for _, c := range s.GetPruning().GetChanges() {
+			if c.GetArchive().GetVolid() == a.GetVolid() {
+				result = c
+			}
+		}
+	}
+	return strings.ReplaceAll(fmt.Sprint(result.GetWords(), " flag ", result.GetProtected()), "homelab-", "")
+}
+
+func TestFlagIsSetOnlyWhereOthersPruneAndClearedOnlyIfItIsOurs(t *testing.T) {
+	ours := []string{backupjob.Passed, backupjob.Protected}
+	for name, c := range map[string]struct {
+		othersPrune, hasPassed, isProtected bool
+		words                               []string
+		edit, want                          string
+		inherited                           *records.ProtectedArchive
+	}{
+		"a hold on a NAS":             {hasPassed: true, want: "[passed] flag false"},
+		"a hold where others prune":   {hasPassed: true, othersPrune: true, want: "[passed protected] flag true"},
+		"a hold on the owner's flag":  {hasPassed: true, othersPrune: true, isProtected: true, want: "[passed] flag true"},
+		"the end of that hold":        {othersPrune: true, isProtected: true, words: ours[:1], want: "[] flag true"},
+		"the end of our flag":         {othersPrune: true, isProtected: true, words: ours, want: "[] flag false"},
+		"our flag with changed notes": {othersPrune: true, isProtected: true, words: ours, edit: " keep", want: "[] flag true"},
+		"a release's test":            {hasPassed: true, isProtected: true, inherited: &records.ProtectedArchive{Passed: true}, want: "[passed] flag false"},
+		"a release's loss":            {isProtected: true, inherited: &records.ProtectedArchive{LostBy: "worker-1"}, want: "[before-loss] flag false"},
+		"a release's restore":         {isProtected: true, inherited: &records.ProtectedArchive{RestoredUUID: "1"}, want: "[before-loss] flag false"},
+		"no hold":                     {want: "deleted"},
+	} {
+		w := newPruningWorld(t)
+		good := w.addNoted(day, jobNotes)
+		w.addNoted(2*day, jobNotes)
+		w.addNoted(3*day, jobNotes)
+		a := w.addNoted(4*day, jobNotes+c.edit)
+		a.Words = c.words
+		a.Protected = c.isProtected
+		if c.othersPrune {
+			w.nas().Retention = "keep-last=9"
+		}
+		if c.hasPassed {
+			good = a
+		}
+		record := w.Records["worker-1"]
+		record.Tests.Good = good.GetVolid()
+		w.Records["worker-1"] = record
+
+		expect.Equal(t, name, w.afterPruning(a, func(want *assess.Desired) {
+			if c.inherited != nil {
+				want.Protected = map[string]records.ProtectedArchive{a.GetVolid(): *c.inherited}
+			}
+		}), c.want)
+	}
+}
+
+func TestArchivesOfAStaleCopyPushNothingOut(t *testing.T) {
+	w := newPruningWorld(t)
+	var archives []*homelabv1.Archive
+	for age, generation := range []string{"old", "old", "", "live", "old"} {
+		archives = append(archives, w.addNoted(time.Duration(age)*day, jobNotes))
+		archives[age].Vmgenid = generation
+	}
+	results := func(seen time.Duration) (all []string) {
+		for _, a := range archives {
+			all = append(all, w.afterPruning(a, func(want *assess.Desired) {
+				want.BackupHistories = map[string]records.BackupHistory{a.GetUuid(): {Generation: records.Generation{ID: "live", Seen: w.Now.Add(-seen)}}}
+			}))
+		}
+		return all
+	}
+
+	const kept = "[] flag false"
+	w.host.VMs[201].Vmgenid = "live"
+	expect.DeepEqual(t, "after a host has come back", results(0), []string{"[stale] flag false", "deleted", kept, kept, "deleted"})
+
+	w.nas().Retention = "keep-last=9"
+	expect.Equal(t, "the guest's newest where others prune", results(0)[2], "[before-loss protected] flag true")
+
+	w.nas().Retention = ""
+	w.host.VMs[201].Vmgenid = "rolled back"
+	expect.DeepEqual(t, "after a rollback", results(3*day), []string{kept, kept, "deleted", "deleted", "deleted"})
+}
