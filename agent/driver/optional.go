@@ -24,7 +24,8 @@ type Optional interface {
 	CreateHolder(ctx context.Context, req *driverv1.CreateHolderRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// MoveDisk reassigns a disk from one stopped VM of ours to the same slot of another. If only the target has a disk
 	// in that slot, the call succeeds, even if the source is missing. If neither has one, the error is NotFound. If both
-	// have one, it is Refused. A detached disk (unused0) gets any free slot of that kind.
+	// have one, it is Refused. A detached disk (unused0) gets any free slot of that kind. Of a disk that the source
+	// does not own, only the line of the configuration moves.
 	MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report Report) (*homelabv1.VirtualMachine, error)
 	// Orphans lists volumes that no configuration of any VM or container of the
 	// PVE cluster names, in its main section, pending values or snapshots, whichever

@@ -62,7 +62,7 @@ func (s *creation) create(ctx context.Context, req *agentv1.RunRequest, e step.E
 
 	vm, err := step.ChangeVM(ctx, s.driver.Create, &driverv1.CreateRequest{
 		Identity: id, Hardware: hw, ImagePath: from.path, UserData: snip.volume, MetaData: snip.metaDataFile().volume, NetworkData: network,
-		User: want.GetUser(), Deadline: step.Remaining(ctx),
+		User: want.GetUser(), FreeSlots: req.GetStep().GetSlots(), Deadline: step.Remaining(ctx),
 		Template: from.template, Linked: want.GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED, Cdrom: from.cdrom,
 	}, e)
 	if err != nil {

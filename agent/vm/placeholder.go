@@ -18,6 +18,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
@@ -54,21 +55,32 @@ func (s *placeholders) readPair(ctx context.Context, req *agentv1.RunRequest) (v
 	return p, seen, nil
 }
 
-// volumeInSlot returns the id of the VM's own volume in a slot, or "" if there is none.
+// volumeInSlot returns the volume or the path of the VM's disk in a slot, or "" if there is none. It ignores a Kubernetes volume, and a
+// system disk of another VMID.
 func volumeInSlot(vm *homelabv1.VirtualMachine, slot string) string {
 	for _, v := range vm.GetVolumes() {
 		if v.GetSlot() == slot && !parse.IsForeign(v.GetVolid(), vm.GetVmid()) {
 			return v.GetVolid()
 		}
 	}
+	return borrowedInSlot(vm, slot)
+}
+
+// borrowedInSlot is volumeInSlot for the disks that the VM does not own.
+func borrowedInSlot(vm *homelabv1.VirtualMachine, slot string) string {
+	for _, d := range parse.BorrowedDrives(vm) {
+		if d.GetSlot() == slot {
+			return d.GetVolid()
+		}
+	}
 	return ""
 }
 
-// storagesAt returns the storages of the VM's volumes in the slots of disks.
+// storagesAt returns the storages of the VM's own volumes in the slots of disks.
 func storagesAt(vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk) []string {
 	var there []*homelabv1.Disk
 	for _, d := range disks {
-		if volid := volumeInSlot(vm, d.GetSlot()); volid != "" {
+		if volid := volumeInSlot(vm, d.GetSlot()); volid != "" && borrowedInSlot(vm, d.GetSlot()) == "" {
 			there = append(there, &homelabv1.Disk{Storage: storageOf(volid)})
 		}
 	}
@@ -86,7 +98,7 @@ func (p vmPair) disksToMove(disks []*homelabv1.Disk, from, to *homelabv1.Virtual
 			if here {
 				rest = append(rest, d)
 			}
-		case here && there:
+		case here && there && volumeInSlot(from, d.GetSlot()) != borrowedInSlot(to, d.GetSlot()):
 			return nil, errdefs.Errorf(errdefs.ErrRefused, "both VM %d and VM %d have a disk %s, so none is moved; give one of them another slot in Proxmox",
 				from.GetVmid(), to.GetVmid(), d.GetSlot())
 		case !here && !there:
@@ -107,6 +119,9 @@ func (p vmPair) checkMovable(o *homelabv1.Observation, from *homelabv1.VirtualMa
 		}
 	}
 	for _, d := range disks {
+		if borrowedInSlot(from, d.GetSlot()) != "" {
+			continue // only its line moves
+		}
 		if _, err := host.UsableStorage(o, storageOf(volumeInSlot(from, d.GetSlot())), ""); err != nil {
 			return fmt.Errorf("data disk %s: %w", d.GetSlot(), err)
 		}
@@ -143,6 +158,9 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		if err := s.ensurePlaceholder(ctx, req, p, seen, e); err != nil {
 			return nil, err
 		}
+		if err := s.tagUnnamedDisks(ctx, req, p.placeholder, e); err != nil {
+			return nil, err
+		}
 		if err := s.moveDisks(ctx, req.GetWant().GetIdentity(), req.GetHolder(), disks, false, e); err != nil {
 			return nil, err
 		}
@@ -170,9 +188,31 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		if volid == "" {
 			return nil, errdefs.Errorf(errdefs.ErrUnavailable, "data disk %s is missing from placeholder VM %d; see: qm config %d", d.GetSlot(), req.GetHolder().GetVmid(), req.GetHolder().GetVmid())
 		}
-		r.Learned.Held = append(r.Learned.Held, &homelabv1.Disk{Slot: d.GetSlot(), Storage: storageOf(volid), SizeBytes: sizeOf(p.placeholder, d)})
+		r.Learned.Held = append(r.Learned.Held, &homelabv1.Disk{Slot: d.GetSlot(), Storage: parse.Storage(volid), SizeBytes: sizeOf(p.placeholder, d)})
 	}
 	return r, nil
+}
+
+// tagUnnamedDisks writes into the placeholder VM which of the step's disks return without being in the Spec. It also removes the tags that
+// earlier disks have left for the other slots of the step. placeholder is nil if that VM is new.
+func (s *placeholders) tagUnnamedDisks(ctx context.Context, req *agentv1.RunRequest, placeholder *homelabv1.VirtualMachine, e step.Emit) error {
+	tags := slices.Clone(placeholder.GetTags())
+	for _, slot := range slotsOf(req.GetDataDisks()) {
+		tags = slices.DeleteFunc(tags, func(tag string) bool { return tag == diskslot.ReturnTag(slot) })
+		if slices.Contains(req.GetStep().GetUnnamedSlots(), slot) {
+			tags = append(tags, diskslot.ReturnTag(slot))
+		}
+	}
+	slices.Sort(tags)
+	if slices.Equal(tags, placeholder.GetTags()) {
+		return nil
+	}
+
+	request := &driverv1.UpdateRequest{Identity: req.GetHolder(), Hardware: &homelabv1.Hardware{Tags: tags}, Settings: []string{"tags"}, Deadline: step.Remaining(ctx)}
+	if _, err := step.ChangeVM(ctx, s.driver.Update, request, e); err != nil {
+		return fmt.Errorf("placeholder VM %d: %w", req.GetHolder().GetVmid(), err)
+	}
+	return nil
 }
 
 // setBackup includes a VM's system disk in backups, or excludes it, as want says. A failure is only a remark for the
@@ -391,6 +431,11 @@ func (s *placeholders) removePlaceholder(ctx context.Context, req *agentv1.RunRe
 	for _, v := range slices.Concat(now.GetVm().GetVolumes(), placeholder.GetVolumes(), now.GetVolumes()) {
 		if !slices.Contains(has, v.GetVolid()) {
 			has = append(has, v.GetVolid())
+		}
+	}
+	for _, d := range parse.BorrowedDrives(now.GetVm()) {
+		if !slices.Contains(has, d.GetVolid()) {
+			has = append(has, d.GetVolid())
 		}
 	}
 	if len(has) > 0 {

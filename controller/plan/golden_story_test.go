@@ -195,6 +195,7 @@ func (s *story) readRecords(t *testing.T, text []byte) {
 			RollbackDiskVM int32 `yaml:"keeper"` // the VM with the most recently retained system disk
 			Disk           int32 // the generation of the old system disk that it got back
 			Data           []string
+			SeenMounts     map[string]string `yaml:"seenMounts"` // by slot
 			KeptMounts     map[string]string `yaml:"keptMounts"` // of the system disk of generation 1, in VM 200
 			Node           string
 			Role           string
@@ -269,6 +270,12 @@ func (s *story) readRecords(t *testing.T, text []byte) {
 		}
 		if g.Disk != 0 {
 			r.Disk = records.DiskOrigin{UUID: r.UUID, Generation: g.Disk}
+		}
+		if g.SeenMounts != nil {
+			r.SeenMounts = &homelabv1.GuestSystem{}
+		}
+		for slot, folder := range g.SeenMounts {
+			r.SeenMounts.Mounts = append(r.SeenMounts.Mounts, &homelabv1.DiskMount{Slot: slot, Path: folder, Supported: true})
 		}
 		if g.KeptMounts != nil {
 			r.RetainedSystems = map[int32]records.System{1: {Mounts: g.KeptMounts, RollbackDiskVM: uuidOf(200)}}

@@ -103,6 +103,9 @@ type Guest struct {
 	// Mounts are the folders at which its system disk was set up to mount data disks, by slot. They count only while the
 	// guest cannot be asked.
 	Mounts map[string]string `json:"mounts,omitempty"`
+	// SeenMounts are the mounts of all its data disks at the last probe, whoever set them up; nil if unknown. They count only while the
+	// guest cannot be asked.
+	SeenMounts *homelabv1.GuestSystem `json:"seenMounts,omitempty"`
 	// BackupsDismissed is when a person said that the backups of its VM have ended on purpose.
 	BackupsDismissed time.Time `json:"backupsDismissed,omitzero"`
 	// Disk names the earlier VM whose system disk an undo or a backup restored. It is zero if the VM has its own disk.

@@ -55,7 +55,26 @@ func readSystem(sections map[string]Section) *homelabv1.GuestSystem {
 			}
 		}
 	}
+	separateOtherMounts(s)
 	return s
+}
+
+// separateOtherMounts moves the mounts of the disks that have a device in place of a slot. It drops those of the system disk.
+func separateOtherMounts(s *homelabv1.GuestSystem) {
+	isDevice := func(name string) bool { return strings.HasPrefix(name, "/") }
+	isSystemDisk := func(name string) bool {
+		return slices.ContainsFunc(s.Mounts, func(m *homelabv1.DiskMount) bool {
+			return m.GetSlot() == name && slices.Contains([]string{"/", "/boot", "/boot/efi"}, m.GetPath())
+		})
+	}
+
+	for _, m := range s.Mounts {
+		if isDevice(m.GetSlot()) && !isSystemDisk(m.GetSlot()) {
+			s.OtherMounts = append(s.OtherMounts, &homelabv1.DiskMount{Slot: m.GetSlot(), Path: m.GetPath(), InFstab: m.GetInFstab()})
+		}
+	}
+	s.Disks = slices.DeleteFunc(s.Disks, isDevice)
+	s.Mounts = slices.DeleteFunc(s.Mounts, func(m *homelabv1.DiskMount) bool { return isDevice(m.GetSlot()) })
 }
 
 // readUsage adds a line of print_usage to the mount before it.

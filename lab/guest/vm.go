@@ -109,7 +109,7 @@ func (v *vm) machine() (system.Machine, error) {
 	}
 
 	for _, d := range v.drives() {
-		if file := filepath.Join(v.c.root, d.file); !d.cdrom && file != v.disk.volume && strings.HasPrefix(d.id, "scsi") {
+		if file := filepath.Join(v.c.root, d.file); !d.cdrom && file != v.disk.volume && !strings.HasPrefix(d.id, "efidisk") && !strings.HasPrefix(d.id, "tpmstate") {
 			m.Disks = append(m.Disks, v.dataDisk(d.id, d.file))
 		}
 	}

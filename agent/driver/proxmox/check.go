@@ -54,7 +54,7 @@ func (d *Driver) CheckDestroy(ctx context.Context, req *driverv1.CheckDestroyReq
 // whyUnmovable returns why a disk cannot be reassigned to another VM, or "" if it can. It checks the
 // disk and its current VM, but not the target.
 func (d *Driver) whyUnmovable(vmid int32, c *parse.Config, disk parse.Drive) (string, error) {
-	if why := vmconfig.WhyUnmovable(vmid, c, disk); why != "" {
+	if why := vmconfig.WhyUnmovable(vmid, c, disk); why != "" || disk.IsBorrowed(vmid) {
 		return why, nil
 	}
 

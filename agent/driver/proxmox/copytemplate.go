@@ -46,8 +46,7 @@ func bootDisk(c *parse.Config, disks []parse.Drive) parse.Drive {
 	if len(disks) == 1 {
 		return disks[0]
 	}
-	order := strings.Split(parse.Options(c.Main.Keys["boot"], "legacy")["order"], ";")
-	for _, slot := range append(order, c.Main.Keys["bootdisk"]) {
+	for _, slot := range c.BootDisks() {
 		if i := slices.IndexFunc(disks, func(d parse.Drive) bool { return d.Slot == slot }); i >= 0 {
 			return disks[i]
 		}

@@ -141,8 +141,8 @@ func missingParts(c *parse.Config, req *driverv1.CreateRequest) string {
 		missing = append(missing, "a cloud-init drive")
 	}
 	if want := req.GetCdrom(); want != "" {
-		if drive, ok := c.Drive(args.CDROMSlot); !ok || drive.Volid != want || !drive.CDROM {
-			missing = append(missing, fmt.Sprintf("%s in its drive %s", want, args.CDROMSlot))
+		if drive, ok := c.Drive(diskslot.CDROM); !ok || drive.Volid != want || !drive.CDROM {
+			missing = append(missing, fmt.Sprintf("%s in its drive %s", want, diskslot.CDROM))
 		}
 	}
 

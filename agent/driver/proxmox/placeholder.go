@@ -141,6 +141,9 @@ func (m *move) run(ctx context.Context) error {
 		if done || err != nil {
 			return nil, err
 		}
+		if m.disk.IsBorrowed(m.from.id.GetVmid()) {
+			return nil, m.moveBorrowed(ctx, source)
+		}
 		if r, err = m.writeRecord(ctx, source); err != nil {
 			return nil, err
 		}
@@ -194,7 +197,7 @@ func (m *move) checkMovable() (source, target *parse.Config, done bool, err erro
 		m.disk, has = source.Drive(m.slot)
 	}
 
-	arrived := taken && there.IsDisk()
+	arrived := taken && (there.IsDisk() || there.IsBorrowed(to))
 	switch {
 	case !has && (arrived || parse.IsUnusedSlot(m.slot)):
 		return nil, nil, true, nil
@@ -220,8 +223,9 @@ func (m *move) checkMovable() (source, target *parse.Config, done bool, err erro
 	}
 
 	_, comes := target.Pending.Keys[m.slot]
+	isCopied := there.Volid == m.disk.Volid && m.disk.IsBorrowed(from) // by a move that was interrupted
 	switch {
-	case taken:
+	case taken && !isCopied:
 		return refuse("both VMs have a disk in that slot (%s and %s)", m.disk.Volid, there.Volid)
 	case comes:
 		return refuse("a pending change of VM %d adds a disk in that slot (qm pending %d)", to, to)

@@ -54,9 +54,6 @@ func droppedGuest(st *State, name string) *Guest {
 	findLost(st, g)
 	findPlaceholder(st, g)
 	classifyGuest(st, g)
-	if r.Stale || (!r.TrackedSinceCreation && !g.Adopted()) {
-		g.assumeDataDisks()
-	}
 	g.Uses = usedAddresses(st, g)
 	return g
 }

@@ -94,21 +94,7 @@ func specGuest(st *State, name string) *Guest {
 	if g.IsCopyOlderThanArchive() {
 		g.Blocked = explainOldCopy(st, g)
 	}
-	if op := st.Desired.Operation; g.Record.Stale && (op.Deletes() || op.Recreates()) {
-		g.assumeDataDisks()
-	}
 	return g
-}
-
-// assumeDataDisks makes all disks of the VM but its system disk count as data disks, because no record says which are.
-func (g *Guest) assumeDataDisks() {
-	recorded := g.Disks().Recorded()
-	g.Record.DataDisks = slices.Clone(g.Record.DataDisks)
-	for _, slot := range DataSlots(g.VM) {
-		if !slices.Contains(recorded, slot) {
-			g.Record.DataDisks = append(g.Record.DataDisks, records.Disk{Slot: slot})
-		}
-	}
 }
 
 // hostToLeave returns the recorded host of a guest that the Spec puts elsewhere, or nil. The recorded VM

@@ -114,7 +114,7 @@ func whyMayHoldDisk(g *Guest, h *inventory.Host, at inventory.Place) string {
 	}
 
 	for _, v := range vm.GetVolumes() {
-		hasKnownSlot := slices.Contains(StandardSlots, v.GetSlot()) || slices.Contains(g.Disks().Data(), v.GetSlot())
+		hasKnownSlot := slices.Contains(StandardSlots, v.GetSlot()) || slices.Contains(g.Disks().Named(), v.GetSlot())
 		isDetached := isOwn && parse.IsUnusedSlot(v.GetSlot())
 		// A user may have attached the disk again in another slot.
 		isInOtherSlot := vm == g.VM && !hasKnownSlot && parse.Owner(v.GetVolid()) == vm.GetVmid()

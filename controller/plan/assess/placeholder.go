@@ -22,7 +22,7 @@ type PlaceholderVM struct {
 
 // Disks returns all disks in the placeholder VM, including those that somebody had detached from the guest.
 func (h PlaceholderVM) Disks() []*homelabv1.Disk {
-	disks := slices.Clone(h.VM.GetDisks())
+	disks := slices.Clone(disksOf(h.VM))
 	for _, v := range h.VM.GetVolumes() {
 		if parse.IsUnusedSlot(v.GetSlot()) {
 			disks = append(disks, &homelabv1.Disk{Slot: v.GetSlot(), Storage: parse.Storage(v.GetVolid()), SizeBytes: v.GetSizeBytes()})
@@ -92,11 +92,19 @@ func (st *State) HasStrandedVolume(host string, vm *homelabv1.VirtualMachine) bo
 	return len(vm.GetVolumes())+len(vm.GetDisks()) == 0 && slices.Contains(st.Fleet.Hosts[host].Obs.GetLeftoverVmids(), vm.GetVmid())
 }
 
-// NeedsPlaceholder reports whether a placeholder VM has, or may have, a disk that the Spec gives its guest.
+// NeedsPlaceholder reports whether a placeholder VM has, or may have, a disk that returns to its guest.
 func (st *State) NeedsPlaceholder(h PlaceholderVM) bool {
 	g := st.Guest(h.Guest)
 	awaited := func(slot string) bool { return HasDiskAt(h.Disks(), slot) && !g.Disks().Has(slot) }
-	return st.HasStrandedVolume(h.Host, h.VM) || (g != nil && slices.ContainsFunc(g.Disks().Wanted(), awaited))
+	switch {
+	case st.HasStrandedVolume(h.Host, h.VM):
+		return true
+	case g == nil:
+		return false
+	case g.Record.Lifecycle().VM == records.VMDeleted: // no edit of the Spec would give up its unnamed disks
+		return slices.ContainsFunc(g.Disks().Wanted(), awaited)
+	}
+	return slices.ContainsFunc(slices.Concat(g.Disks().Wanted(), g.Disks().Waiting()), awaited)
 }
 
 // NeedsRetainedDisk reports whether the VM of a retained disk's guest has no system disk.

@@ -83,6 +83,7 @@ func checkRecreatable(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 	checkNewVM(p, g, f)
 	f.Add(p.CheckReproducible(g, assess.NewDisk))
+	f.Add(checkCDSlotFree(g))
 	f.Add(checkMountsReturn(p, g))
 	if p.InCluster(g) {
 		f.Add(checkJoin(p, g))
@@ -174,11 +175,7 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) 
 		}
 	}
 
-	for _, d := range vm.GetDrives() {
-		if d.GetInSnapshot() && slices.Contains(g.Disks().Outgoing(), d.GetSlot()) {
-			f.Refuse("data disk %s cannot be retained, because VM snapshots (%s) use it", d.GetSlot(), strings.Join(vm.GetSnapshots(), ", ")).AddFixes(assess.DeleteSnapshotsFix(g, "to delete the snapshots"))
-		}
-	}
+	checkDisksLeave(g, f)
 
 	if named {
 		return
@@ -292,7 +289,7 @@ func listLoss(p *planner, g *assess.Guest, retained *homelabv1.KeptDisk) *homela
 		p.requireConfirmation(g.Name)
 	}
 	for _, v := range g.VM.GetVolumes() {
-		if parse.IsForeign(v.GetVolid(), g.VM.GetVmid()) {
+		if parse.IsForeign(v.GetVolid(), g.VM.GetVmid()) && !slices.Contains(g.Disks().Outgoing(), v.GetSlot()) {
 			p.note(g, blocker.Info(foreignText(v)+", so it is only detached"))
 		}
 	}
@@ -316,7 +313,7 @@ func additionalLosses(g *assess.Guest) []string {
 	if g.VM.GetPendingChanges() {
 		all = append(all, fmt.Sprintf("the VM has pending changes (qm pending %d)", g.VM.GetVmid()))
 	}
-	return append(all, g.Disks().Unknown()...)
+	return all
 }
 
 func foreignText(v *homelabv1.Volume) string {

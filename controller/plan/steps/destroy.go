@@ -28,14 +28,18 @@ func destroyGuest(c *chain) {
 		c.addStep(homelabv1.Action_ACTION_STOP, c.Reason)
 	})
 	if slots := g.Disks().Outgoing(); len(slots) > 0 {
-		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Placeholder, slots, fmt.Sprintf("the data disks (%s) are retained in VM %d", strings.Join(slots, ", "), d.Placeholder.VMID))
+		reason := fmt.Sprintf("the data disks (%s) are retained in VM %d", strings.Join(slots, ", "), d.Placeholder.VMID)
+		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Placeholder, slots, reason).UnnamedSlots = g.Disks().Unnamed()
 	}
 
 	s := c.addStep(homelabv1.Action_ACTION_DESTROY, destroyReason(c))
 	s.Destroys = true
 	s.Loss = d.Loss
-	if !g.Disks().AreDestroyedWithVM() {
+	switch {
+	case !g.Disks().AreGivenUp():
 		s.Slots = g.Disks().Data()
+	case !g.Disks().AreDestroyedWithVM():
+		s.Slots = g.Disks().Named()
 	}
 	s.Kept = d.Retained
 	s.HolderVmid = d.Retained.GetVmid()

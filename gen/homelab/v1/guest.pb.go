@@ -2019,7 +2019,9 @@ type VirtualMachine struct {
 	// The UPID of the last task that has tried to start it; set only while it is stopped.
 	LastStart string `protobuf:"bytes,1060,opt,name=last_start,json=lastStart,proto3" json:"last_start,omitempty"`
 	// Its vmgenid, which Proxmox renews in each restore, clone and rollback; empty if it has none.
-	Vmgenid       string `protobuf:"bytes,1160,opt,name=vmgenid,proto3" json:"vmgenid,omitempty"`
+	Vmgenid string `protobuf:"bytes,1160,opt,name=vmgenid,proto3" json:"vmgenid,omitempty"`
+	// The slots of the disks that it tries to boot from, in order; empty when its configuration names none.
+	BootDisks     []string `protobuf:"bytes,46,rep,name=boot_disks,json=bootDisks,proto3" json:"boot_disks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2409,6 +2411,13 @@ func (x *VirtualMachine) GetVmgenid() string {
 		return x.Vmgenid
 	}
 	return ""
+}
+
+func (x *VirtualMachine) GetBootDisks() []string {
+	if x != nil {
+		return x.BootDisks
+	}
+	return nil
 }
 
 // TemplateDisk is the disk that a template boots from.
@@ -3338,8 +3347,10 @@ type GuestSystem struct {
 	TotalMemoryBytes int64 `protobuf:"varint,8,opt,name=total_memory_bytes,json=totalMemoryBytes,proto3" json:"total_memory_bytes,omitempty"`
 	// MemAvailable in bytes.
 	AvailableMemoryBytes int64 `protobuf:"varint,9,opt,name=available_memory_bytes,json=availableMemoryBytes,proto3" json:"available_memory_bytes,omitempty"`
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The mounts of the other disks, such as those on VirtIO or SATA. The guest does not show their slots, so each has its device instead.
+	OtherMounts   []*DiskMount `protobuf:"bytes,10,rep,name=other_mounts,json=otherMounts,proto3" json:"other_mounts,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GuestSystem) Reset() {
@@ -3433,6 +3444,13 @@ func (x *GuestSystem) GetAvailableMemoryBytes() int64 {
 		return x.AvailableMemoryBytes
 	}
 	return 0
+}
+
+func (x *GuestSystem) GetOtherMounts() []*DiskMount {
+	if x != nil {
+		return x.OtherMounts
+	}
+	return nil
 }
 
 // DiskMount is a file system of a data disk that is mounted now.
@@ -3846,7 +3864,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\amissing\x18\x8c\x06 \x01(\bR\amissing\"=\n" +
 	"\vReplication\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
-	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xd8\x0f\n" +
+	"\bremoving\x18\x02 \x01(\bR\bremoving\"\xf7\x0f\n" +
 	"\x0eVirtualMachine\x12\x12\n" +
 	"\x04vmid\x18\x01 \x01(\x05R\x04vmid\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -3910,7 +3928,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\rbackups_ended\x18\x87\b \x03(\v2,.homelab.v1.VirtualMachine.BackupsEndedEntryR\fbackupsEnded\x12\x1e\n" +
 	"\n" +
 	"last_start\x18\xa4\b \x01(\tR\tlastStart\x12\x19\n" +
-	"\avmgenid\x18\x88\t \x01(\tR\avmgenid\x1a[\n" +
+	"\avmgenid\x18\x88\t \x01(\tR\avmgenid\x12\x1d\n" +
+	"\n" +
+	"boot_disks\x18. \x03(\tR\tbootDisks\x1a[\n" +
 	"\x11BackupsEndedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\x8c\x01\n" +
@@ -4011,7 +4031,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"FolderDisk\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\bR\x04root\x124\n" +
-	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\x8e\x03\n" +
+	"\acreated\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\"\xc8\x03\n" +
 	"\vGuestSystem\x12\x0e\n" +
 	"\x02os\x18\x01 \x01(\tR\x02os\x12\x1a\n" +
 	"\bpackages\x18\x02 \x03(\tR\bpackages\x12\x14\n" +
@@ -4021,7 +4041,9 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x03dns\x18\x06 \x03(\tR\x03dns\x12?\n" +
 	"\bssh_keys\x18\a \x03(\v2$.homelab.v1.GuestSystem.SshKeysEntryR\asshKeys\x12,\n" +
 	"\x12total_memory_bytes\x18\b \x01(\x03R\x10totalMemoryBytes\x124\n" +
-	"\x16available_memory_bytes\x18\t \x01(\x03R\x14availableMemoryBytes\x1a:\n" +
+	"\x16available_memory_bytes\x18\t \x01(\x03R\x14availableMemoryBytes\x128\n" +
+	"\fother_mounts\x18\n" +
+	" \x03(\v2\x15.homelab.v1.DiskMountR\votherMounts\x1a:\n" +
 	"\fSshKeysEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x01\n" +
@@ -4229,14 +4251,15 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	44, // 75: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
 	30, // 76: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
 	42, // 77: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
-	44, // 78: homelab.v1.FailedBackup.at:type_name -> google.protobuf.Timestamp
-	44, // 79: homelab.v1.VirtualMachine.BackupsEndedEntry.value:type_name -> google.protobuf.Timestamp
-	28, // 80: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
-	81, // [81:81] is the sub-list for method output_type
-	81, // [81:81] is the sub-list for method input_type
-	81, // [81:81] is the sub-list for extension type_name
-	81, // [81:81] is the sub-list for extension extendee
-	0,  // [0:81] is the sub-list for field type_name
+	30, // 78: homelab.v1.GuestSystem.other_mounts:type_name -> homelab.v1.DiskMount
+	44, // 79: homelab.v1.FailedBackup.at:type_name -> google.protobuf.Timestamp
+	44, // 80: homelab.v1.VirtualMachine.BackupsEndedEntry.value:type_name -> google.protobuf.Timestamp
+	28, // 81: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	82, // [82:82] is the sub-list for method output_type
+	82, // [82:82] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }

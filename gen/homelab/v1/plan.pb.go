@@ -928,8 +928,10 @@ type Step struct {
 	ProtectsArchive bool `protobuf:"varint,1160,opt,name=protects_archive,json=protectsArchive,proto3" json:"protects_archive,omitempty"`
 	// For a test, the losses of files that a person has accepted.
 	AcceptedLosses []*FileLoss `protobuf:"bytes,1161,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// For detach: those of the slots whose disks return to the guest although the Spec does not name them.
+	UnnamedSlots  []string `protobuf:"bytes,32,rep,name=unnamed_slots,json=unnamedSlots,proto3" json:"unnamed_slots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -1476,6 +1478,13 @@ func (x *Step) GetProtectsArchive() bool {
 func (x *Step) GetAcceptedLosses() []*FileLoss {
 	if x != nil {
 		return x.AcceptedLosses
+	}
+	return nil
+}
+
+func (x *Step) GetUnnamedSlots() []string {
+	if x != nil {
+		return x.UnnamedSlots
 	}
 	return nil
 }
@@ -2389,7 +2398,7 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\x04held\x18\x8e\x06 \x01(\tR\x04held\x1a9\n" +
 	"\vClaimsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x15\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe0\x15\n" +
 	"\x04Step\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12*\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x12.homelab.v1.ActionR\x06action\x12\x14\n" +
@@ -2479,7 +2488,8 @@ const file_homelab_v1_plan_proto_rawDesc = "" +
 	"\bmove_tag\x18\xa4\b \x01(\tR\amoveTag\x12\x1c\n" +
 	"\x06onboot\x18\xa5\b \x01(\bH\x00R\x06onboot\x88\x01\x01\x12*\n" +
 	"\x10protects_archive\x18\x88\t \x01(\bR\x0fprotectsArchive\x12>\n" +
-	"\x0faccepted_losses\x18\x89\t \x03(\v2\x14.homelab.v1.FileLossR\x0eacceptedLosses\x1a;\n" +
+	"\x0faccepted_losses\x18\x89\t \x03(\v2\x14.homelab.v1.FileLossR\x0eacceptedLosses\x12#\n" +
+	"\runnamed_slots\x18  \x03(\tR\funnamedSlots\x1a;\n" +
 	"\rStoragesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +

@@ -1,6 +1,6 @@
 # Prints what a recreation must reproduce, and the usage of memory and data disks, as lines of a keyword and its values; see system.go.
 print_mounts() {
-	slot=${1##*-}
+	slot=${2:-${1##*-}}
 	devices=$(timeout -k 1 5 lsblk -rnpo NAME,FSTYPE "$1") && mounted=$(findmnt -rnvo SOURCE,TARGET,FSTYPE) || return
 	echo "disk $slot"
 	case $devices in *zfs_member*) echo "mount $slot zpool" ;; esac
@@ -55,6 +55,10 @@ printf '@@hl begin system\n'
 	grep '^Mem' /proc/meminfo
 	for link in /dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_drive-scsi[1-9]*; do
 		case $link in *-part* | *\*) ;; *) print_mounts "$link" ;; esac
+	done
+	# These disks do not show their slots: they are on another bus, or have a serial number of their own.
+	for link in /dev/vd? /dev/disk/by-id/ata-QEMU_HARDDISK_* /dev/disk/by-id/scsi-0QEMU_QEMU_HARDDISK_*; do
+		case $link in *-part* | *_drive-scsi* | *\* | *\?) ;; *) print_mounts "$link" "$link" ;; esac
 	done
 	if [ -n "${adopted:-}" ]; then
 		print_os

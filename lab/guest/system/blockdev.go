@@ -29,6 +29,17 @@ func deviceName(n int) string {
 	return fmt.Sprintf("/dev/sd%c", 'a'+n)
 }
 
+// deviceOf returns the kernel's name of the nth data disk, and the name that udev adds. A VirtIO disk without a serial number gets none.
+func deviceOf(n int, d DataDisk) (name, link string) {
+	switch {
+	case strings.HasPrefix(d.ID, "virtio"):
+		return fmt.Sprintf("/dev/vd%c", 'a'+n), ""
+	case strings.HasPrefix(d.ID, "scsi"):
+		return deviceName(n), byID + d.ID
+	}
+	return deviceName(n), fmt.Sprintf("/dev/disk/by-id/ata-QEMU_HARDDISK_QM%05d", 2*n+5)
+}
+
 // Plug adds a disk to the running machine.
 func (o *OS) Plug(d DataDisk) {
 	o.changeDisks(func() { o.disks = append(o.disks, d) })
@@ -53,11 +64,19 @@ func (o *OS) changeDisks(change func()) {
 		v.Put("/dev/sda1", nil, 0o660), v.Symlink("/dev/sda1", byID+"scsi0-part1"))
 	err = errors.Join(err, v.Put("/dev/fuse", nil, 0o666))
 	for n, d := range o.disks {
-		if d.ID != "" {
-			err = errors.Join(err, v.Put(deviceName(n), nil, 0o660), v.Symlink(deviceName(n), byID+d.ID))
+		if d.ID == "" {
+			continue
 		}
-		if d.ID != "" && d.hasPartition() {
-			err = errors.Join(err, v.Put(deviceName(n)+"1", nil, 0o660), v.Symlink(deviceName(n)+"1", byID+d.ID+"-part1"))
+		name, link := deviceOf(n, d)
+		add := func(number, suffix string) {
+			err = errors.Join(err, v.Put(name+number, nil, 0o660))
+			if link != "" {
+				err = errors.Join(err, v.Symlink(name+number, link+suffix))
+			}
+		}
+		add("", "")
+		if d.hasPartition() {
+			add("1", "-part1")
 		}
 	}
 	if err != nil {

@@ -1,6 +1,7 @@
 package system
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -73,12 +74,14 @@ func (o *OS) dataDisk(device string) (d DataDisk, name string, ok bool) {
 	for n, d := range o.disks {
 		_, label := d.fileSystem()
 		byLabel := label != "" && device == "LABEL="+label
-		if d.ID != "" && (device == byID+d.ID || device == deviceName(n) || byLabel) {
-			return d, deviceName(n), true
+		name, link := deviceOf(n, d)
+		link = cmp.Or(link, name)
+		if d.ID != "" && (device == link || device == name || byLabel) {
+			return d, name, true
 		}
-		if d.ID != "" && (device == byID+d.ID+"-part1" || device == deviceName(n)+"1") && d.hasPartition() {
+		if d.ID != "" && (device == link+"-part1" || device == name+"1") && d.hasPartition() {
 			d.isPartition = true
-			return d, deviceName(n) + "1", true
+			return d, name + "1", true
 		}
 	}
 	return DataDisk{}, "", false

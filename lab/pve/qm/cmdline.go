@@ -10,7 +10,6 @@ import (
 
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/lab/pve/schema"
-	"github.com/homeiac/homelab/lab/pve/storage"
 )
 
 // kvmArgs returns the command line of a VM's kvm, as the real config_to_command
@@ -143,13 +142,13 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 			continue
 		}
 
-		v, err := r.ParseVolume(d.file)
+		blockdev, err := r.blockdevOf(d)
 		if err != nil {
 			return nil, nil, err
 		}
 		throttles = append(throttles, "-object",
 			fmt.Sprintf(`{"id":"throttle-drive-%s","limits":{},"qom-type":"throttle-group"}`, d.key))
-		args = append(args, "-blockdev", blockdevJSON(d, v))
+		args = append(args, "-blockdev", blockdev)
 
 		var device string
 		switch {
@@ -181,21 +180,17 @@ func (r *VMs) driveArgs(s section) (args, throttles []string, err error) {
 }
 
 // blockdevJSON returns the JSON that PVE 9 gives QEMU for a drive.
-func blockdevJSON(d drive, v *storage.Volume) string {
+func blockdevJSON(d drive, format, driver, file string) string {
 	ro := d.isCDROM()
 	node := fmt.Sprintf("%08x%023x", crc32.ChecksumIEEE([]byte(d.file)), crc32.ChecksumIEEE([]byte(d.key)))
 	cache := map[string]any{"direct": !ro, "no-flush": false}
-	driver := "file"
-	if !v.Store.IsFileBased() {
-		driver = "host_device"
-	}
 
 	data, _ := json.Marshal(map[string]any{
 		"driver": "throttle", "node-name": "drive-" + d.key, "read-only": ro, "throttle-group": "throttle-drive-" + d.key,
 		"file": map[string]any{
-			"driver": v.Format, "cache": cache, "node-name": "f" + node, "read-only": ro,
+			"driver": format, "cache": cache, "node-name": "f" + node, "read-only": ro,
 			"file": map[string]any{
-				"aio": "io_uring", "cache": cache, "driver": driver, "filename": v.Path(), "node-name": "e" + node, "read-only": ro,
+				"aio": "io_uring", "cache": cache, "driver": driver, "filename": file, "node-name": "e" + node, "read-only": ro,
 			},
 		},
 	})

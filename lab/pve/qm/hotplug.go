@@ -235,8 +235,8 @@ func (r *VMs) hotSetDrive(vmid string, c *conf, opt, value string) (bool, error)
 	if !c.hotFeature("disk") || bus == "ide" || bus == "sata" {
 		return false, nil
 	}
-	if v, err := r.ParseVolume(now.file); err == nil && !now.isCDROM() {
-		if err := r.sendDeviceCommand(vmid, "blockdev-add", json.RawMessage(blockdevJSON(now, v))); err != nil {
+	if blockdev, err := r.blockdevOf(now); err == nil && !now.isCDROM() {
+		if err := r.sendDeviceCommand(vmid, "blockdev-add", json.RawMessage(blockdev)); err != nil {
 			return false, err
 		}
 	}

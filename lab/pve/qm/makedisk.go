@@ -48,6 +48,7 @@ func (r *VMs) checkAccess(p schema.Params) error {
 			} else if !s.SupportsContent("images") {
 				return fail.BadParam(255, "storage", "storage '%s' does not support vm images", id)
 			}
+		case d.isHostDisk():
 		case id == "" && strings.HasPrefix(d.file, "/"):
 			return fail.BadParam(255, key, "unable to associate path '%s' to any storage", d.file)
 		default:
@@ -306,11 +307,11 @@ func (r *VMs) importFrom(vmid string, d *drive, m *createdVolumes) error {
 
 // attachVolume takes a volume that exists; the size written is the real one.
 func (r *VMs) attachVolume(d *drive) error {
-	v, err := r.ExistingVolume(d.file)
+	file, err := r.existingFile(*d)
 	if err != nil {
 		return fail.With(255, "%v", err)
 	}
-	_, size, err := disk.Info(r.Path(v.Path()))
+	_, size, err := disk.Info(r.Path(file))
 	if err != nil {
 		return err
 	}

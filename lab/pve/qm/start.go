@@ -104,7 +104,7 @@ func (r *VMs) boot(vmid string, s section, more ...string) error {
 		if d.file == "none" || d.file == "cdrom" {
 			continue
 		}
-		if _, err := r.ExistingVolume(d.file); err != nil {
+		if _, err := r.existingFile(d); err != nil {
 			return err
 		}
 	}

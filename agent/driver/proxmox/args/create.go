@@ -16,14 +16,11 @@ import (
 	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
-// CDROMSlot is the slot of the drive for an ISO file.
-const CDROMSlot = "ide0"
-
-// CloudInitSlot returns the slot for a new VM's cloud-init drive: the last free SCSI slot. Some
+// cloudInitSlot returns the slot for a new VM's cloud-init drive: the last free SCSI slot. Some
 // images cannot see IDE or SATA drives on a q35 machine.
-func CloudInitSlot(hw *homelabv1.Hardware) string {
-	var taken []string
-	for _, d := range diskslot.AllDisks(hw) {
+func cloudInitSlot(req *driverv1.CreateRequest) string {
+	taken := slices.Clone(req.GetFreeSlots())
+	for _, d := range diskslot.AllDisks(req.GetHardware()) {
 		taken = append(taken, d.GetSlot())
 	}
 	return LastFreeSCSISlot(taken)
@@ -42,7 +39,7 @@ func LastFreeSCSISlot(taken []string) string {
 const CloudInitBytes = 4 << 20
 
 var (
-	diskSlot   = regexp.MustCompile(`^(scsi([0-9]|[12][0-9]|30)|virtio([0-9]|1[0-5])|sata[0-5])$`)
+	diskSlot   = regexp.MustCompile(`^(scsi([0-9]|[12][0-9]|30)|virtio([0-9]|1[0-5])|sata[0-5]|ide[0-3])$`)
 	unusedSlot = regexp.MustCompile(`^unused\d{1,3}$`)
 	macText    = regexp.MustCompile(`^[0-9A-F]{2}(:[0-9A-F]{2}){5}$`)
 	guestName  = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?(\.[A-Za-z0-9]([A-Za-z0-9-]{0,61}[A-Za-z0-9])?)*$`)
@@ -95,9 +92,9 @@ func newVMArgs(req *driverv1.CreateRequest, system string) []string {
 	for _, d := range hw.GetDataDisks() {
 		argv = append(argv, "--"+d.GetSlot(), fmt.Sprintf("%s:%d%s", d.GetStorage(), gibibytes(d.GetSizeBytes()), driveProperties(hw, d)))
 	}
-	argv = append(argv, "--"+CloudInitSlot(hw), storage+":cloudinit")
+	argv = append(argv, "--"+cloudInitSlot(req), storage+":cloudinit")
 	if req.GetCdrom() != "" {
-		argv = append(argv, "--"+CDROMSlot, req.GetCdrom()+",media=cdrom")
+		argv = append(argv, "--"+diskslot.CDROM, req.GetCdrom()+",media=cdrom")
 	}
 
 	argv = append(argv,

@@ -39,6 +39,16 @@ func InsertCloudInit(vmid int32, slot, storage, digest string) Call {
 	return qm(vmid, "set", "--"+slot, storage+":cloudinit", "--digest", digest)
 }
 
+// SetDrive gives a VM a drive that exists already. value is its line in a configuration.
+func SetDrive(vmid int32, slot, value, digest string) Call {
+	return qm(vmid, "set", "--"+slot, value, "--digest", digest)
+}
+
+// DeleteDrive removes a drive from a VM's configuration. Proxmox leaves a disk alone that the VM does not own.
+func DeleteDrive(vmid int32, slot, digest string) Call {
+	return qm(vmid, "set", "--delete", slot, "--digest", digest)
+}
+
 var (
 	diskOption = regexp.MustCompile(`^--((?:scsi|virtio|sata|ide)\d+)$`)
 	emptyDisk  = regexp.MustCompile(`^[\w.-]+:[\d.]+(,|$)`)

@@ -31,6 +31,7 @@ func Describe(vmid int32, c *parse.Config) *homelabv1.VirtualMachine {
 
 	vm.Volumes = dataVolumes(c)
 	vm.Drives = allDrives(c)
+	vm.BootDisks = c.BootDisks()
 	vm.Snippets = c.Snippets()
 	vm.CloudInitDrive = cloudInitState(c)
 	vm.User = c.Main.Keys["ciuser"]

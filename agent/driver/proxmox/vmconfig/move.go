@@ -32,6 +32,8 @@ func WhyUnmovable(vmid int32, c *parse.Config, disk parse.Drive) string {
 	switch {
 	case waits || slices.Contains(c.PendingDeletions(), disk.Slot):
 		return fmt.Sprintf("the disk has a pending change (qm pending %d)", vmid)
+	case disk.IsBorrowed(vmid):
+		return ""
 	case !disk.IsVolume() || disk.CDROM:
 		return disk.Volid + " is not a disk on a storage"
 	case parse.Owner(disk.Volid) != vmid:

@@ -334,7 +334,9 @@ type CreateRequest struct {
 	MetaData string `protobuf:"bytes,10,opt,name=meta_data,json=metaData,proto3" json:"meta_data,omitempty"`
 	// The volume of the snippet with cloud-init's network data (local:snippets/x.net); empty: Proxmox writes the network
 	// data. A driver may ignore it, because hardware has the same addresses.
-	NetworkData   string `protobuf:"bytes,160,opt,name=network_data,json=networkData,proto3" json:"network_data,omitempty"`
+	NetworkData string `protobuf:"bytes,160,opt,name=network_data,json=networkData,proto3" json:"network_data,omitempty"`
+	// The slots that must stay free, because disks return to them.
+	FreeSlots     []string `protobuf:"bytes,11,rep,name=free_slots,json=freeSlots,proto3" json:"free_slots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +446,13 @@ func (x *CreateRequest) GetNetworkData() string {
 		return x.NetworkData
 	}
 	return ""
+}
+
+func (x *CreateRequest) GetFreeSlots() []string {
+	if x != nil {
+		return x.FreeSlots
+	}
+	return nil
 }
 
 // CreateResponse is an event or, at the end, the VM.
@@ -4204,7 +4213,7 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\bunlisted\x18\x04 \x03(\v20.homelab.driver.v1.InspectResponse.UnlistedEntryR\bunlisted\x1a;\n" +
 	"\rUnlistedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9b\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xba\x03\n" +
 	"\rCreateRequest\x120\n" +
 	"\bidentity\x18\x01 \x01(\v2\x14.homelab.v1.IdentityR\bidentity\x120\n" +
 	"\bhardware\x18\x02 \x01(\v2\x14.homelab.v1.HardwareR\bhardware\x12\x1d\n" +
@@ -4218,7 +4227,9 @@ const file_homelab_driver_v1_driver_proto_rawDesc = "" +
 	"\x05cdrom\x18\t \x01(\tR\x05cdrom\x12\x1b\n" +
 	"\tmeta_data\x18\n" +
 	" \x01(\tR\bmetaData\x12\"\n" +
-	"\fnetwork_data\x18\xa0\x01 \x01(\tR\vnetworkData\"q\n" +
+	"\fnetwork_data\x18\xa0\x01 \x01(\tR\vnetworkData\x12\x1d\n" +
+	"\n" +
+	"free_slots\x18\v \x03(\tR\tfreeSlots\"q\n" +
 	"\x0eCreateResponse\x12)\n" +
 	"\x05event\x18\x01 \x01(\v2\x11.homelab.v1.EventH\x00R\x05event\x12,\n" +
 	"\x02vm\x18\x02 \x01(\v2\x1a.homelab.v1.VirtualMachineH\x00R\x02vmB\x06\n" +
