@@ -86,3 +86,8 @@ func VolumeOfFolder(folder string) (volume, claim string) {
 	}
 	return m[1], m[2] + "/" + m[3]
 }
+
+// IsProvisionedFolder reports whether local-path has created a folder.
+func IsProvisionedFolder(folder string) bool {
+	return InStorageDir(folder) && provisionedFolder.MatchString(path.Base(folder))
+}

@@ -69,3 +69,14 @@ func TestFolderHasDiskOnlyIfProven(t *testing.T) {
 		expect.DeepEqual(t, mounts, got.WithFiles, []string{"/link"})
 	}
 }
+
+func TestOnlyAFolderWithLocalPathsNameIsProvisioned(t *testing.T) {
+	for folder, want := range map[string]bool{
+		StorageDir + "/pvc-1a_default_photos":     true,
+		StorageDir + "/adguard":                   false,
+		StorageDir + "/old/pvc-1a_default_photos": false,
+		"/srv/pvc-1a_default_photos":              false,
+	} {
+		expect.Equal(t, folder, IsProvisionedFolder(folder), want)
+	}
+}

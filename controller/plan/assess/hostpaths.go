@@ -5,8 +5,10 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 // hostPathVolumes returns the folders in which pods keep data without a claim, as if they were persistent volumes.
@@ -35,4 +37,12 @@ func (st *State) hostPathsOn(g *Guest, slot string) map[string]string {
 
 func (st *State) namesOfHostPathsOn(g *Guest, slot string) []string {
 	return slices.Sorted(maps.Values(st.hostPathsOn(g, slot)))
+}
+
+// hasHostPathIn reports whether a workload keeps data in a folder of the guest.
+func (st *State) hasHostPathIn(g *Guest, folder string) bool {
+	return slices.ContainsFunc(st.Desired.Check.HostPaths, func(h records.HostPath) bool {
+		_, isInside := diskslot.PathBelow(folder, h.Path)
+		return isInside && h.Node == g.Want.NodeName()
+	})
 }

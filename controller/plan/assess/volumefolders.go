@@ -70,7 +70,7 @@ func withoutClaims(folders, bound []cluster.Volume) []cluster.Volume {
 	})
 }
 
-// UnclaimedFolders returns the guest's folders that have files of a volume, and that no claim uses. It returns none unless the
+// UnclaimedFolders returns the guest's folders that have files of a volume, and that no claim or hostPath uses. It returns none unless the
 // cluster says so now, because a person may delete them.
 func (st *State) UnclaimedFolders(g *Guest) []cluster.Volume {
 	folders := st.volumeFolders(g)
@@ -78,7 +78,7 @@ func (st *State) UnclaimedFolders(g *Guest) []cluster.Volume {
 		return nil
 	}
 	bound, _ := st.Cluster.LocalVolumes(g.Want.NodeName())
-	return slices.DeleteFunc(withoutClaims(folders, bound), func(v cluster.Volume) bool { return st.Cluster.Binds(v.Path) })
+	return slices.DeleteFunc(withoutClaims(folders, bound), func(v cluster.Volume) bool { return st.Cluster.Binds(v.Path) || st.hasHostPathIn(g, v.Path) })
 }
 
 // FoldersToCheck returns the folders of volumes that the guest does not list by itself.

@@ -3,7 +3,6 @@ package workload
 import (
 	"cmp"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -14,17 +13,11 @@ import (
 
 const hostnameLabel = "kubernetes.io/hostname"
 
-var (
-	systemFolder = regexp.MustCompile(`^/(|bin|boot|dev|etc|lib|lib64|opt/cni|proc|run|sbin|sys|tmp|usr|var/(log|run|tmp)|var/lib/(cni|containerd|docker|kubelet|rancher))(/|$)`)
-	socketOrLog  = regexp.MustCompile(`(\.sock|\.socket|[./]logs?)$`)
-)
-
-// HostPaths returns the folders with data that pods use, and without a Node all hostPaths in the templates of the Owners.
+// HostPaths returns the folders and files with data that pods use, and without a Node all hostPaths in the templates of the Owners.
 func (c *Cluster) HostPaths() (all []*homelabv1.HostPathData) {
 	for _, p := range filterPods(c.Pods, func(p *Pod) bool { return p.Spec.NodeName != "" }) {
-		id, _ := p.workload()
 		for _, folder := range c.dataFoldersOf(p) {
-			all = append(all, &homelabv1.HostPathData{Name: id.Path(), Path: folder, Node: p.Spec.NodeName})
+			all = append(all, &homelabv1.HostPathData{Name: p.ownerPath(), Path: folder, Node: p.Spec.NodeName})
 		}
 	}
 
@@ -38,40 +31,43 @@ func (c *Cluster) HostPaths() (all []*homelabv1.HostPathData) {
 	return all
 }
 
-// HostPathWithData returns the first folder of its Node in which an application can write data, or "".
-func (p *Pod) HostPathWithData() string { return cmp.Or(p.applicationFolders()...) }
+// ownerPath returns NAMESPACE/NAME of the pod's workload, or else of its Job or of the pod itself.
+func (p *Pod) ownerPath() string {
+	if id, ok := p.workload(); ok {
+		return id.Path()
+	}
+	if owner := p.controller(); owner.Kind == "Job" && objectName.MatchString(owner.Name) {
+		return p.Metadata.Namespace + "/" + owner.Name
+	}
+	return p.Path()
+}
 
-// dataFoldersOf returns the folders with the data of an application or of a storage system. The other pods of a storage system
-// mount folders below that with its data, which need no entry of their own.
+// HostPathWithData returns the first hostPath with data that a replacement on another Node would lack, or "". A storage system
+// takes care of its own data, and its budget decides about an eviction.
+func (p *Pod) HostPathWithData() string {
+	_, isReplaced := p.workload()
+	isCriticalApplication := p.isOfApplication() && p.Spec.Priority >= k3s.CriticalPriority
+	if !isReplaced || p.belongsToNode() || (p.isOfStorageSystem() && !isCriticalApplication) {
+		return ""
+	}
+	return cmp.Or(p.dataPaths()...)
+}
+
+// dataFoldersOf returns the hostPaths with a pod's data. The other pods of a storage system mount folders below that with its data,
+// which need no entry of their own.
 func (c *Cluster) dataFoldersOf(p *Pod) []string {
-	own := p.storageFolders()
-	if len(own) == 0 {
-		return p.applicationFolders()
+	own := p.dataPaths()
+	if len(own) == 0 || !p.isOfStorageSystem() {
+		return own
 	}
 
 	var onNode []string
-	for _, other := range podsOnNodes(c.Pods, []string{p.Spec.NodeName}) {
-		onNode = append(onNode, other.storageFolders()...)
+	for _, other := range filterPods(podsOnNodes(c.Pods, []string{p.Spec.NodeName}), (*Pod).isOfStorageSystem) {
+		onNode = append(onNode, other.dataPaths()...)
 	}
 	return xslices.Without(own, func(folder string) bool {
 		return slices.ContainsFunc(onNode, func(above string) bool { return strings.HasPrefix(folder, above+"/") })
 	})
-}
-
-func (p *Pod) applicationFolders() []string {
-	id, _ := p.workload()
-	if (id.Kind != Deployment && id.Kind != StatefulSet) || p.isCritical() || p.mayServeVolumes() {
-		return nil
-	}
-	return p.dataFolders(p.writesTo)
-}
-
-// storageFolders includes a folder with mount propagation, because Longhorn mounts the folder with its replicas that way.
-func (p *Pod) storageFolders() []string {
-	if !p.isOfStorageSystem() {
-		return nil
-	}
-	return p.dataFolders(func(v podVolume) bool { return p.hasMount(v, func(m volumeMount) bool { return !m.ReadOnly }) })
 }
 
 // isOfStorageSystem is false for critical DaemonSets and system pods, such as those of a network plugin or a log collector.
@@ -83,33 +79,6 @@ func (p *Pod) isOfStorageSystem() bool {
 	onlyStoragePriority := p.hasStoragePriority() && p.Spec.Priority < k3s.CriticalPriority
 	ofSystem := p.belongsToNode() || p.Metadata.Namespace == "kube-system"
 	return onlyStoragePriority || !ofSystem
-}
-
-// dataFolders returns the folders of the hostPaths that can have data, and that match.
-func (p *Pod) dataFolders(matches func(podVolume) bool) (all []string) {
-	for _, v := range p.Spec.Volumes {
-		folder := path.Clean("/" + v.HostPath.Path)
-		isFolder := slices.Contains([]string{"", "Directory", "DirectoryOrCreate"}, v.HostPath.Type) && !socketOrLog.MatchString(folder)
-		if isFolder && isDataFolder(folder) && matches(v) {
-			all = append(all, folder)
-		}
-	}
-	return all
-}
-
-func isDataFolder(folder string) bool {
-	return !systemFolder.MatchString(folder) || k3s.InStorageDir(folder)
-}
-
-// writesTo is false for a volume in which a storage driver mounts other volumes.
-func (p *Pod) writesTo(v podVolume) bool {
-	return p.hasMount(v, func(m volumeMount) bool { return !m.ReadOnly && m.MountPropagation != "Bidirectional" })
-}
-
-func (p *Pod) hasMount(v podVolume, matches func(volumeMount) bool) bool {
-	return slices.ContainsFunc(p.Spec.Containers, func(c container) bool {
-		return slices.ContainsFunc(c.VolumeMounts, func(m volumeMount) bool { return m.Name == v.Name && matches(m) })
-	})
 }
 
 // staysInPlace reports whether a pod must outlast a restart of its Node, because a replacement pod could start without its files.

@@ -20,8 +20,9 @@ func withHostPath(folder string) string {
 	return "spec: {volumes: [{name: d, hostPath: {path: " + folder + "}}], containers: [{volumeMounts: [{name: d}]}]}"
 }
 
-func TestHostPathsOfApplicationsAndStoragePodsAreData(t *testing.T) {
+func TestEveryWritableHostPathOutsideTheSystemIsData(t *testing.T) {
 	const propagated = "spec: {containers: [{volumeMounts: [{name: d, mountPropagation: Bidirectional}]}]}"
+	const readOnly = "spec: {containers: [{volumeMounts: [{name: d, readOnly: true}]}]}"
 	const inKubeSystem = "metadata: {namespace: kube-system}"
 	daemon := ownedBy("DaemonSet")
 	pod := func(folder string, more ...string) *workload.Pod {
@@ -33,15 +34,29 @@ func TestHostPathsOfApplicationsAndStoragePodsAreData(t *testing.T) {
 		pods pods
 		want string
 	}{
-		"an application":            {pods{pod("/srv/wiki")}, "/srv/wiki"},
-		"Longhorn":                  {pods{manager, pod("/var/lib/longhorn/engine-binaries", ofOperator, storagePriority)}, "/var/lib/longhorn"},
-		"storage in kube-system":    {pods{pod("/srv/replicas", daemon, storagePriority, inKubeSystem)}, "/srv/replicas"},
-		"a monitor of Rook":         {pods{pod("/var/lib/rook/mon-a", criticalPriority)}, "/var/lib/rook/mon-a"},
-		"a storage driver's mounts": {pods{pod("/var/lib/kubelet/pods", daemon, storagePriority, propagated)}, ""},
-		"a DaemonSet":               {pods{pod("/var/lib/fluent-bit", daemon)}, ""},
-		"a critical DaemonSet":      {pods{pod("/var/lib/calico", daemon, criticalPriority)}, ""},
-		"a system pod":              {pods{pod("/srv/dns", criticalPriority, inKubeSystem)}, ""},
-		"a Job":                     {pods{pod("/srv/upgrade", ownedBy("Job"), storagePriority)}, ""},
+		"an application":               {pods{pod("/srv/wiki")}, "/srv/wiki"},
+		"Longhorn":                     {pods{manager, pod("/var/lib/longhorn/engine-binaries", ofOperator, storagePriority)}, "/var/lib/longhorn"},
+		"storage in kube-system":       {pods{pod("/srv/replicas", daemon, storagePriority, inKubeSystem)}, "/srv/replicas"},
+		"a monitor of Rook":            {pods{pod("/var/lib/rook/mon-a", criticalPriority)}, "/var/lib/rook/mon-a"},
+		"a storage driver's mounts":    {pods{pod("/var/lib/kubelet/pods", daemon, storagePriority, propagated)}, ""},
+		"a log collector":              {pods{pod("/var/lib/fluent-bit", daemon), pod("/var/lib/vector"), pod("/var/lib/netdata-k8s-child", daemon)}, ""},
+		"a name like a collector's":    {pods{pod("/var/lib/vectordb")}, "/var/lib/vectordb"},
+		"a DaemonSet":                  {pods{pod("/srv/adguard", daemon)}, "/srv/adguard"},
+		"a file":                       {pods{pod("/srv/pages.db, type: File")}, "/srv/pages.db"},
+		"logs of an application":       {pods{pod("/data/kafka/logs")}, "/data/kafka/logs"},
+		"a folder in /etc":             {pods{pod("/etc/pihole")}, "/etc/pihole"},
+		"a folder in /usr":             {pods{pod("/usr/local/wiki")}, "/usr/local/wiki"},
+		"files of the system":          {pods{pod("/"), pod("/etc"), pod("/etc/localtime"), pod("/etc/ssl/certs"), pod("/var/run/docker.sock")}, ""},
+		"deep in k3s's storage":        {pods{pod("/var/lib/rancher/k3s/storage/a/b")}, "/var/lib/rancher/k3s/storage/a/b"},
+		"a subPath of the system":      {pods{pod("/etc", "spec: {containers: [{volumeMounts: [{name: d, subPath: pihole}]}]}")}, "/etc/pihole"},
+		"only read":                    {pods{pod("/srv/films", readOnly)}, ""},
+		"written by an init container": {pods{pod("/srv/films", readOnly, "spec: {initContainers: [{volumeMounts: [{name: d}]}]}")}, "/srv/films"},
+		"with mount propagation":       {pods{pod("/srv/wiki", propagated)}, "/srv/wiki"},
+		"an operator's pod":            {pods{pod("/srv/db", ofOperator, inKubeSystem)}, "/srv/db"},
+		"a critical DaemonSet":         {pods{pod("/var/lib/calico", daemon, criticalPriority)}, ""},
+		"a critical Deployment":        {pods{pod("/srv/dns", criticalPriority, inKubeSystem)}, "/srv/dns"},
+		"a critical Job":               {pods{pod("/srv/upgrade", ownedBy("Job"), criticalPriority)}, ""},
+		"a Job":                        {pods{pod("/srv/upgrade", ownedBy("Job"))}, "/srv/upgrade"},
 	} {
 		var folders []string
 		for _, data := range twoNodes("", "", tc.pods).HostPaths() {
@@ -59,6 +74,7 @@ func TestRestartDoesNotEvictAPodWithDataInAHostPath(t *testing.T) {
 		leaves, evicts bool
 	}{
 		"an application":            {},
+		"a critical application":    {pod: criticalPriority},
 		"beside a cordoned Node":    {otherNode: wt.Cordoned},
 		"bound by a selector":       {pod: onA, evicts: true},
 		"a storage pod":             {pod: storagePriority, evicts: true},

@@ -19,15 +19,15 @@ func TestPlanWarnsOnlyOfDataInAHostPath(t *testing.T) {
 	}{
 		"a folder":             {volume: "path: /srv/wiki", warns: true},
 		"a folder in /var/lib": {volume: "path: /var/lib/wiki, type: DirectoryOrCreate", warns: true},
-		"a socket":             {volume: "path: /srv/wiki.sock"},
-		"a file":               {volume: "path: /srv/wiki, type: File"},
+		"a socket":             {volume: "path: /run/wiki.sock"},
+		"a file":               {volume: "path: /srv/wiki, type: File", warns: true},
 		"a device":             {volume: "path: /dev/dri"},
 		"logs":                 {volume: "path: /var/log/wiki"},
 		"the root":             {volume: "path: /"},
 		"read-only":            {volume: "path: /srv/wiki", more: "spec: {containers: [{volumeMounts: [{name: d, readOnly: true}]}]}"},
 		"a node selector":      {volume: "path: /srv/wiki", more: "spec: {nodeSelector: {kubernetes.io/hostname: a}}"},
 		"a storage pod":        {volume: "path: /srv/wiki", more: "spec: {priority: 1000000000}"},
-		"kube-system":          {volume: "path: /srv/wiki", more: "metadata: {namespace: kube-system}"},
+		"kube-system":          {volume: "path: /srv/wiki", more: "metadata: {namespace: kube-system}", warns: true},
 	} {
 		mount := "spec: {volumes: [{name: d, hostPath: {" + tc.volume + "}}], containers: [{volumeMounts: [{name: d}]}]}"
 		c := twoNodes("", "", pods{wt.Pod("wiki-1", "a", mount, tc.more)})

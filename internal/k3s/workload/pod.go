@@ -40,7 +40,7 @@ type Pod struct {
 
 type podVolume struct {
 	Name                                                string
-	HostPath                                            struct{ Path, Type string }
+	HostPath                                            struct{ Path string }
 	PersistentVolumeClaim                               struct{ ClaimName string }
 	ConfigMap, Secret, Projected, DownwardAPI, EmptyDir *struct{}
 }
@@ -54,8 +54,8 @@ type container struct {
 }
 
 type volumeMount struct {
-	Name, MountPropagation string
-	ReadOnly               bool
+	Name, SubPath string
+	ReadOnly      bool
 }
 
 type ownerReference struct {

@@ -99,9 +99,9 @@ func (j *judge) judgeUnclaimedFolders(g *controllerv1.GuestStatus) {
 	p.Detail = strings.Join(folders, ", ")
 	p.Else = remediation.Manual("the disk is protected from deletion until you remove the files")
 
-	// A folder elsewhere can be a share, or hold more than the volume.
+	// Any other folder than one of local-path can be a share, hold more than the volume, or be the hostPath of a pod.
 	only := g.GetUnclaimed()[0].GetPath()
-	safeToRemove := len(folders) == 1 && k3s.InStorageDir(only) && diskslot.MountPath.MatchString(only)
+	safeToRemove := len(folders) == 1 && k3s.IsProvisionedFolder(only) && diskslot.MountPath.MatchString(only)
 	if safeToRemove && j.ofGuest[g.GetName()] == nil {
 		p.Else = remediation.InGuest(g.GetName(), "if the files are no longer needed", "sudo rm -r "+only)
 	}
