@@ -391,6 +391,9 @@ func (a *fakeAgent) executeStep(req *agentv1.RunRequest) (*agentv1.StepResult, [
 	want := req.GetWant()
 	f.steps = append(f.steps, s.GetId())
 	a.requests[s.GetId()] = req
+	if req.GetK3S().GetRole() == homelabv1.Role_ROLE_AGENT && strings.Contains(string(req.GetToken())+string(req.GetAgentToken()), "::server:") {
+		return nil, nil, errdefs.Errorf(errdefs.ErrInvalid, "the request for a worker has the server token")
+	}
 	if f.fail != nil {
 		if err := f.fail(s); err != nil {
 			return nil, []*homelabv1.Event{{Kind: homelabv1.EventKind_EVENT_KIND_STEP_FAILED, Step: s.GetId(), Evidence: f.evidence}}, err

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,13 +12,11 @@ import (
 
 	"github.com/homeiac/homelab/agent/guest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
-	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/wait"
 )
 
-// A worker joins with a bootstrap token. It gets the server token only if the cluster refuses that, and the run reports it.
+// A worker joins with the agent token of its cluster, or else with a bootstrap token. It never gets the server token.
 
 // tokenTestTimeout is how long a server may need to learn of a new token.
 const tokenTestTimeout = 5 * time.Second
@@ -52,7 +49,7 @@ func provideBootstrapToken(ctx context.Context, sh *guest.Shell) (*agentv1.Crede
 	}
 
 	if isTokenRefused(ctx, sh, token) {
-		return &agentv1.CredentialsResponse{Refusal: "the server refuses the bootstrap token"}, nil
+		return &agentv1.CredentialsResponse{Refusal: explainRefusedToken(ctx, sh)}, nil
 	}
 	return &agentv1.CredentialsResponse{Secret: token.Bytes()}, nil
 }
@@ -62,6 +59,17 @@ func explainUncreatedToken(res guest.Result) string {
 	const text = "Kubernetes did not create the Secret of a bootstrap token"
 	if webhook := k3s.UnreachableWebhook(string(res.Stderr)); webhook != "" {
 		return text + " while the admission webhook " + webhook + " is down"
+	}
+	if denier := k3s.DeniedBy(string(res.Stderr)); denier != "" {
+		return text + ", because the " + denier + " denied it"
+	}
+	return text
+}
+
+func explainRefusedToken(ctx context.Context, sh *guest.Shell) string {
+	const text = "the server refuses the bootstrap token"
+	if res, err := sh.Run(ctx, k3s.FindBootstrapTokensOffScript, nil); err == nil && res.Exit == 0 {
+		return text + ", because its kube-apiserver-arg has " + k3s.BootstrapTokensOff
 	}
 	return text
 }
@@ -116,52 +124,18 @@ func (m *etcdMember) bootstrapTokenIDs(ctx context.Context) (ids []string, known
 	return ids, true
 }
 
-// writeJoinToken gives a node the bootstrap token of its request. Without one, it is writeToken.
-func (u *k3sUnit) writeJoinToken(ctx context.Context, serverToken k3s.Secret) error {
-	if !u.bootstrapToken.IsZero() {
-		return u.writeToken(ctx, u.bootstrapToken)
+// renewWorkerToken replaces any other token of a worker with that of its request. It restarts k3s unless the node is healthy.
+func (j *joiner) renewWorkerToken(ctx context.Context) error {
+	if j.token.IsZero() {
+		return nil
 	}
-	if u.bootstrapRefusal != "" {
-		u.e.Warnf("this worker gets the server token, which opens the cluster's CA keys, because %s; %v",
-			u.bootstrapRefusal, remediation.Rejoin.To("to try a bootstrap token again", u.guestName()))
-	}
-	return u.writeToken(ctx, serverToken)
-}
-
-// mayBlameBootstrapToken reports whether the server token might cure a failed join. k3s logs most errors of its first requests
-// as those of a server that is not ready.
-func (j *joiner) mayBlameBootstrapToken(failure k3s.Failure) bool {
-	suspects := []k3s.FailureKind{k3s.FailureToken, k3s.FailureUnreachable, k3s.FailureOther}
-	return !j.bootstrapToken.IsZero() && slices.Contains(suspects, failure.Kind)
-}
-
-// retryWithServerToken repeats a worker's failed installation with the server token. The worker keeps that token only if it helps.
-func (j *joiner) retryWithServerToken(ctx context.Context) error {
-	bootstrapToken := j.bootstrapToken
-	j.bootstrapToken = k3s.Secret{}
-	j.bootstrapRefusal = "the join with a bootstrap token failed"
-	if err := j.writeJoinToken(ctx, j.token); err != nil {
+	own, err := j.sh.Run(ctx, k3s.ReadFileScript(k3s.TokenPath), nil)
+	if err != nil || strings.TrimSpace(string(own.Stdout)) == j.token.Reveal() {
 		return err
 	}
 
-	j.installer.deadline = time.Now().Add(action.JoinTimeout(j.want))
-	if _, err := j.installer.runScript(ctx, k3s.StartByScript); err != nil {
-		return errors.Join(j.abortJoin(ctx, err), j.writeToken(ctx, bootstrapToken))
-	}
-	return nil
-}
-
-// renewBootstrapToken replaces a worker's bootstrap token if the cluster has another. It restarts k3s unless the node is healthy.
-func (j *joiner) renewBootstrapToken(ctx context.Context, p k3s.Probe) error {
-	if j.token.IsZero() || p.BootstrapTokenID == k3s.BootstrapTokenID(j.bootstrapToken) {
-		return nil
-	}
-	if j.bootstrapToken.IsZero() && j.awaitHealthyNode(ctx, j.timeToRecover()) == nil {
-		return nil // its certificate still works, so it does not need the server token
-	}
-
 	j.progress("writing a new token")
-	if err := j.writeJoinToken(ctx, j.token); err != nil {
+	if err := j.writeToken(ctx, j.token); err != nil {
 		return err
 	}
 	if missing, err := j.health.whyNotReady(ctx, false); err == nil && missing == "" {

@@ -430,6 +430,7 @@ func k3sFacts(p k3s.Probe, want *homelabv1.GuestWant, now time.Time) *homelabv1.
 		Datastore:    p.Datastore,
 		UserFiles:    p.UserFiles,
 
+		AgentTokenId:     p.AgentTokenID,
 		BootstrapTokenId: p.BootstrapTokenID,
 		System:           p.System,
 		HasSqliteFile:    p.HasSQLiteFile,

@@ -26,10 +26,13 @@ type joiner struct {
 	marker    joinMarker
 	hostReady func() error
 
-	k3s   *homelabv1.K3SWant
+	k3s *homelabv1.K3SWant
+	// token is zero for a worker that keeps the token that it has.
 	token k3s.Secret
-	init  bool
-	from  *restoration // nil unless the cluster starts from a snapshot
+	// agentToken is the token that a server requires from workers; zero if the request has none.
+	agentToken k3s.Secret
+	init       bool
+	from       *restoration // nil unless the cluster starts from a snapshot
 	// returning is true for a former node that got no token, because all other servers may still be
 	// starting. Nothing is then installed, cleaned or restarted.
 	returning bool
@@ -50,7 +53,12 @@ func (s *Steps) join(ctx context.Context, req *agentv1.RunRequest, e step.Emit) 
 	if err != nil {
 		return nil, err
 	}
-	return j.enterCluster(ctx)
+
+	result, err := j.enterCluster(ctx)
+	if refusal := req.GetBootstrapRefusal(); err != nil && refusal != "" {
+		return nil, fmt.Errorf("the worker got no new token: %s: %w", refusal, err)
+	}
+	return result, err
 }
 
 // initCluster creates a new cluster on its first server. Otherwise it works like join.
@@ -174,7 +182,7 @@ func (s *Steps) newJoiner(req *agentv1.RunRequest, e step.Emit, init bool) (*joi
 	return &joiner{
 		k3sUnit: u, installer: s.newInstaller(u, req), health: &nodeCheck{k3sUnit: u, k3s: req.GetK3S()}, marker: joinMarker{unit: u},
 		hostReady: s.checkHostReady, k3s: req.GetK3S(), token: tokenOf(req), init: init, returning: !init && namesNoCluster(req),
-		returningTaints: req.GetReturningTaints(),
+		agentToken: k3s.TokensIn(req).Agent, returningTaints: req.GetReturningTaints(),
 	}, nil
 }
 
@@ -207,7 +215,8 @@ func checkK3sRequest(req *agentv1.RunRequest, init bool) error {
 		}
 		return nil
 	}
-	if namesNoCluster(req) {
+	keepsItsToken := role == k3s.Agent && tokenOf(req).IsZero()
+	if keepsItsToken || namesNoCluster(req) {
 		return nil
 	}
 

@@ -41,9 +41,6 @@ func (j *joiner) install(ctx context.Context, p k3s.Probe) error {
 		if err == nil {
 			return nil
 		}
-		if j.mayBlameBootstrapToken(failure) {
-			return j.retryWithServerToken(ctx)
-		}
 
 		failedAsLearner := j.marker.learner && failure.Kind != ""
 		spent := failure.Kind == k3s.FailureRemoved || failedAsLearner
@@ -111,7 +108,7 @@ func (j *joiner) writeFiles(ctx context.Context, p k3s.Probe) error {
 	}
 
 	if !token.IsZero() {
-		if err := j.writeJoinToken(ctx, token); err != nil {
+		if err := j.writeToken(ctx, token); err != nil {
 			return err
 		}
 	}

@@ -138,7 +138,7 @@ func (t *takeover) switchUnit(ctx context.Context, req *agentv1.RunRequest, grac
 	if err := t.placeFiles(ctx); err != nil {
 		return err
 	}
-	if err := t.replaceWorkerToken(ctx, tokenOf(req)); err != nil {
+	if err := t.writeWorkerToken(ctx, tokenOf(req)); err != nil {
 		return err
 	}
 
@@ -150,24 +150,6 @@ func (t *takeover) switchUnit(ctx context.Context, req *agentv1.RunRequest, grac
 		return err
 	}
 	return t.health.soak(ctx, req.GetSoak().AsDuration(), grace)
-}
-
-// replaceWorkerToken gives a worker the full token of its cluster, because a short agent token would later count as outdated. A
-// bootstrap token is never replaced with the server token.
-func (t *takeover) replaceWorkerToken(ctx context.Context, serverToken k3s.Secret) error {
-	if t.role != k3s.Agent || serverToken.IsZero() {
-		return nil
-	}
-	own, err := t.readFile(ctx, k3s.TokenPath)
-	if err != nil {
-		return err
-	}
-
-	_, hasAgentToken := k3s.SeparateAgentToken(serverToken, t.agentToken)
-	if !hasAgentToken && k3s.BootstrapTokenID(k3s.NewSecret(string(own))) != "" {
-		return nil
-	}
-	return t.writeToken(ctx, serverToken)
 }
 
 // rollBack restores the old installation, and returns the failure.

@@ -64,14 +64,11 @@ func readServerToken(ctx context.Context, sh *guest.Shell) (k3s.Secret, error) {
 	return t.Full(), nil
 }
 
-// renewToken replaces an outdated token in a node's token file, and reports whether it did. id and given
+// renewToken replaces an outdated token in a server's token file, and reports whether it did. id and given
 // are those of currentToken.
 func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given k3s.Secret) (renewed bool, err error) {
-	if !k3s.TokenOutdated(p.TokenID, id) {
+	if u.role != k3s.Server || !k3s.TokenOutdated(p.TokenID, id) {
 		return false, nil
-	}
-	if u.role == k3s.Agent && given.IsZero() {
-		return false, errdefs.Errorf(errdefs.ErrRefused, "%w", errTokenRotated)
 	}
 	token, err := currentToken(ctx, u.sh, id, given)
 	if err != nil {
@@ -79,7 +76,7 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	}
 
 	u.progress("writing the cluster's new token")
-	if u.role == k3s.Server && !isUnitActive(p, u.role) {
+	if !isUnitActive(p, u.role) {
 		if err := u.run(ctx, "token", k3s.DropPasswordsScript); err != nil {
 			return false, err
 		}
@@ -87,12 +84,16 @@ func (u *k3sUnit) renewToken(ctx context.Context, p k3s.Probe, id string, given 
 	return true, u.writeToken(ctx, token)
 }
 
-// writeToken gives a node a token. If the cluster has an agent token, a worker gets that instead.
 func (u *k3sUnit) writeToken(ctx context.Context, token k3s.Secret) error {
-	if forAgents, separate := k3s.SeparateAgentToken(token, u.agentToken); separate && u.role == k3s.Agent {
-		token = forAgents.Full()
-	}
 	return u.writeFile(ctx, "token", k3s.TokenPath, 0o600, strings.NewReader(token.Reveal()+"\n"))
+}
+
+// writeWorkerToken gives a worker the token of its request, if that has one.
+func (u *k3sUnit) writeWorkerToken(ctx context.Context, token k3s.Secret) error {
+	if u.role != k3s.Agent || token.IsZero() {
+		return nil
+	}
+	return u.writeToken(ctx, token)
 }
 
 // acceptAgentToken gives a server the agent token of its cluster, if there is one. Otherwise the server would reject the
@@ -108,8 +109,8 @@ func (j *joiner) acceptAgentToken(ctx context.Context) error {
 // startWithToken updates the token and restarts k3s on a node that cannot start with the token
 // from before a rotation, or with a bootstrap token that is gone.
 func (j *joiner) startWithToken(ctx context.Context, p k3s.Probe) error {
-	if j.role == k3s.Agent && p.BootstrapTokenID != "" {
-		return j.renewBootstrapToken(ctx, p)
+	if j.role == k3s.Agent {
+		return j.renewWorkerToken(ctx)
 	}
 	if isUnitActive(p, j.role) {
 		return nil // the next apply restarts the nodes one at a time

@@ -17,11 +17,6 @@ import (
 type k3sUnit struct {
 	*session
 	role k3s.Role // "" in the soak of a guest that is not a node
-	// agentToken is the token that a server requires from workers; zero if the request has none.
-	agentToken k3s.Secret
-	// bootstrapToken is zero unless the request has one for a worker. bootstrapRefusal may say why it has none.
-	bootstrapToken   k3s.Secret
-	bootstrapRefusal string
 	// isFirstServer is true for a server that joins no other.
 	isFirstServer bool
 }
@@ -29,8 +24,6 @@ type k3sUnit struct {
 func (s *Steps) newUnit(req *agentv1.RunRequest, e step.Emit, phase string) *k3sUnit {
 	return &k3sUnit{
 		session: s.newSession(req, e, phase), role: roleOf(req.GetK3S()), isFirstServer: req.GetK3S().GetClusterInit(),
-		agentToken:     k3s.NewSecret(string(req.GetAgentToken())),
-		bootstrapToken: k3s.NewSecret(string(req.GetBootstrapToken())), bootstrapRefusal: req.GetBootstrapRefusal(),
 	}
 }
 

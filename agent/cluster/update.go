@@ -63,10 +63,8 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 	if err := u.relabel(ctx, req.GetStep().GetChanges()); err != nil {
 		return nil, err
 	}
-	if action.RenewsBootstrapToken(req.GetStep().GetChanges()) {
-		if err := u.writeJoinToken(ctx, tokenOf(req)); err != nil {
-			return nil, err
-		}
+	if err := u.writeWorkerToken(ctx, tokenOf(req)); err != nil {
+		return nil, err
 	}
 	if action.LiveOnly(req.GetStep().GetChanges()) {
 		if err := u.installer.writeExtraFiles(ctx, copiedPaths(u.k3s)); err != nil {

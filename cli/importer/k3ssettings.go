@@ -78,7 +78,7 @@ func commonConfig(nodes []*Guest, role k3s.Role) (common map[string]any) {
 			common = own
 		}
 		maps.DeleteFunc(common, func(key string, value any) bool {
-			return k3s.IsSharedSetting(key) || k3s.IsPerNode(key) || fmt.Sprint(own[key]) != fmt.Sprint(value)
+			return k3s.IsSharedSetting(key) || k3s.IsPerNode(key, value) || fmt.Sprint(own[key]) != fmt.Sprint(value)
 		})
 	}
 	return common

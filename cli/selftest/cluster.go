@@ -138,13 +138,10 @@ func (t *Test) testCreate(ctx context.Context) (string, error) {
 
 // describeWorkerToken returns the end of a row's text, which says how a worker has joined. It is empty if that is unknown.
 func describeWorkerToken(s *controllerv1.StatusResponse, worker string) string {
-	switch probe := guestIn(s.GetGuests(), worker).GetLook().GetK3S(); {
-	case probe.GetBootstrapTokenId() != "":
-		return "; the worker has a bootstrap token"
-	case probe.GetTokenId() != "":
-		return "; the worker has the server token, because a bootstrap token did not work"
+	if guestIn(s.GetGuests(), worker).GetLook().GetK3S().GetBootstrapTokenId() == "" {
+		return ""
 	}
-	return ""
+	return "; the worker has a bootstrap token"
 }
 
 func (t *Test) testSecondRun(ctx context.Context) (string, error) {

@@ -34,12 +34,10 @@ func (j *joiner) fillRequest(ctx context.Context, s *homelabv1.Step, req *agentv
 		return err
 	}
 
-	// After a rotation, no server accepts the new token from a worker before that server has restarted.
-	if want.GetRole() == homelabv1.Role_ROLE_SERVER || !j.run.cluster.Rotated {
-		want.TokenId = j.run.cluster.TokenID
-	}
 	if want.GetRole() == homelabv1.Role_ROLE_AGENT {
 		want.Servers = j.withoutDeleted(want.GetServers())
+	} else {
+		want.TokenId = j.run.cluster.TokenID
 	}
 	req.K3S = want
 
@@ -66,7 +64,7 @@ func (j *joiner) withoutDeleted(addresses []string) []string {
 	return addresses
 }
 
-// fillServer adds a server of the recorded cluster, and its token.
+// fillServer adds a server of the recorded cluster, and the token for the guest's role.
 func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) error {
 	secrets, server, err := j.tokens.readFor(ctx, s.GetGuest())
 	if errors.Is(err, errdefs.ErrUnavailable) && j.tokens.isOptionalFor(s.GetGuest()) {
@@ -85,23 +83,16 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 	}
 
 	want := req.GetK3S()
-	if want.GetRole() == homelabv1.Role_ROLE_AGENT {
-		err = j.tokens.addBootstrapToken(ctx, req, secrets, server)
-	}
-	if errdefs.IsUnknown(err) && j.tokens.isOptionalFor(s.GetGuest()) {
-		return nil // the worker starts with the token that it has
-	}
-	if err != nil {
-		return err
-	}
-
 	if token.CAHash != "" {
 		want.CaHash = token.CAHash
 	}
 	want.ServerUrl = k3s.ServerURL(server.Address)
-	secrets.AddTo(req)
+	if isForWorker(req) {
+		return j.tokens.addToWorkerJoin(ctx, req, secrets, server)
+	}
 
-	if want.GetRole() == homelabv1.Role_ROLE_SERVER && server.Guest != "" {
+	secrets.AddTo(req)
+	if server.Guest != "" {
 		if err := j.learners.removeStale(ctx, s, server); err != nil {
 			return fmt.Errorf("remove what an earlier join left: %w", err)
 		}
@@ -110,7 +101,7 @@ func (j *joiner) fillServer(ctx context.Context, s *homelabv1.Step, req *agentv1
 }
 
 // fillRejoinCheck makes the first step of a recreation check that the host can install k3s in the guest again.
-func (j *joiner) fillRejoinCheck(s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
+func (j *joiner) fillRejoinCheck(ctx context.Context, s *homelabv1.Step, req *agentv1.RunRequest) (err error) {
 	sp := j.run.sp
 	g := sp.Guests[s.GetGuest()]
 	isNodeHere := g != nil && g.IsK3sNode() && g.Host == s.GetHost()
@@ -118,7 +109,10 @@ func (j *joiner) fillRejoinCheck(s *homelabv1.Step, req *agentv1.RunRequest) (er
 		req.K3S, err = fleet.K3sWant(sp, g, nil)
 		req.Reinstalls = true
 	}
-	return err
+	if err != nil || !isForWorker(req) {
+		return err
+	}
+	return j.tokens.checkWorkerCanRejoin(ctx, s.GetGuest())
 }
 
 // k3sWant returns the k3s settings of a guest, with the addresses of all servers that have joined. A node keeps

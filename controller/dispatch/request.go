@@ -181,7 +181,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		req.Purge = op.Deletes() || d.run.Purges(guest)
 		err = errors.Join(
 			d.images.fillNextGeneration(s, rec, req.GetWant()),
-			d.joiner.fillRejoinCheck(s, req),
+			d.joiner.fillRejoinCheck(ctx, s, req),
 			checkNewHostStorages(ctx, d.run, s, req.GetWant().GetIdentity()),
 		)
 	case homelabv1.Action_ACTION_ROLLBACK:

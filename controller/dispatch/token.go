@@ -81,7 +81,7 @@ func (t *tokens) readFrom(ctx context.Context, sv fleet.Server) (fleet.Tokens, e
 	return token, err
 }
 
-// addTo adds the present token to an update that changes the token, and to a snapshot after a rotation. If no
+// addTo adds the present token to an update that changes a server's token, and to a snapshot after a rotation. If no
 // server returns the token, the agent tries the token in its guest, and reports what is missing.
 func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	s := req.GetStep()
@@ -103,40 +103,4 @@ func (t *tokens) addTo(ctx context.Context, req *agentv1.RunRequest) {
 	if changesToken {
 		req.K3S.ServerUrl = k3s.ServerURL(from.Address)
 	}
-}
-
-// addBootstrapToken adds the token that a worker gets instead of the server token, or why there is none. A cluster with an agent
-// token needs neither.
-func (t *tokens) addBootstrapToken(ctx context.Context, req *agentv1.RunRequest, secrets fleet.Tokens, from fleet.Server) error {
-	if _, hasAgentToken := k3s.SeparateAgentToken(secrets.Server, secrets.Agent); hasAgentToken {
-		return nil
-	}
-
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.bootstrap.IsZero() {
-		resp, err := t.run.fleet.ProvideBootstrapToken(ctx, t.run.sp, from, t.run.state.Hosts)
-		if err != nil {
-			return errdefs.Unknownf("the bootstrap token cannot be read: %v", err)
-		}
-		req.BootstrapRefusal = resp.GetRefusal()
-		t.bootstrap = k3s.NewSecret(string(resp.GetSecret()))
-	}
-
-	if !t.bootstrap.IsZero() {
-		server, _ := k3s.ParseToken(secrets.Server) // the agent refuses a request with an invalid server token
-		req.BootstrapToken = k3s.Token{CAHash: server.CAHash, Password: t.bootstrap}.Full().Bytes()
-	}
-	return nil
-}
-
-// addForWorker adds all tokens to the update of a worker whose bootstrap token is gone.
-func (t *tokens) addForWorker(ctx context.Context, req *agentv1.RunRequest) error {
-	secrets, from, err := t.readFor(ctx, "")
-	if err != nil {
-		return err
-	}
-	secrets.AddTo(req)
-	req.K3S.ServerUrl = k3s.ServerURL(from.Address)
-	return t.addBootstrapToken(ctx, req, secrets, from)
 }

@@ -32,19 +32,22 @@ func (u *updater) fillUpdate(ctx context.Context, s *homelabv1.Step, req *agentv
 
 	if action.Of(s.GetAction()).OnlyWaits {
 		u.fillCheck(s, req)
-		return nil
-	}
-	if action.RenewsBootstrapToken(s.GetChanges()) {
-		if err := u.tokens.addForWorker(ctx, req); err != nil {
-			return err
+		// A restore replaces the cluster that would answer.
+		if isForWorker(req) && req.GetReinstalls() && !u.run.state.Request.Op.Is(assess.OpRestore) {
+			return u.tokens.checkWorkerCanRejoin(ctx, s.GetGuest())
 		}
-	}
-	if action.LiveOnly(s.GetChanges()) {
 		return nil
+	}
+	if !action.LiveOnly(s.GetChanges()) {
+		req.Soak = durationpb.New(u.run.sp.Guests[s.GetGuest()].Timeouts.Soak)
 	}
 
-	req.Soak = durationpb.New(u.run.sp.Guests[s.GetGuest()].Timeouts.Soak)
-	u.tokens.addTo(ctx, req)
+	switch {
+	case !isForWorker(req):
+		u.tokens.addTo(ctx, req)
+	case s.GetAction() == homelabv1.Action_ACTION_TAKEOVER, action.RenewsWorkerToken(s.GetChanges()):
+		return u.tokens.addToWorkerUpdate(ctx, req)
+	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -78,5 +79,18 @@ func TestPlanWarnsOfAnEmptyHostPathOnlyIfThePodMayMove(t *testing.T) {
 
 		expect.Equal(t, name+" keeps the pod", plan.Outages(c.plan)[0].Message().GetRestarts(), c.stays)
 		expect.Equal(t, name+" warns", len(c.plan.GetNotes()) > 0, c.warns)
+	}
+}
+
+func TestFolderWithAHostPathIsNotUnclaimed(t *testing.T) {
+	const folder = k3s.StorageDir + "/adguard"
+	for hostPath, want := range map[string]int{folder: 0, folder + "/conf": 0, "/opt/ha": 1} {
+		s := newHostPathStory(t, hostPath)
+		s.seen.Hosts["pve1"].Probes["worker"] = &homelabv1.GuestLook{
+			Identity: &homelabv1.Identity{Uuid: s.want.Guests["worker"].UUID}, VolumeFolders: &homelabv1.VolumeFolders{WithFiles: []string{folder}},
+		}
+
+		st := s.assess()
+		expect.Equal(t, hostPath, len(st.UnclaimedFolders(st.Guest("worker"))), want)
 	}
 }

@@ -413,13 +413,7 @@ const (
 	verifyTimeout   = 10 * time.Minute // for the last attempt
 )
 
-// joinStepTimeout leaves a worker with a bootstrap token the time for a second attempt with the server token.
-func joinStepTimeout(req *agentv1.RunRequest) time.Duration {
-	if len(req.GetBootstrapToken()) > 0 {
-		return 2 * JoinTimeout(req.GetWant())
-	}
-	return JoinTimeout(req.GetWant())
-}
+func joinStepTimeout(req *agentv1.RunRequest) time.Duration { return JoinTimeout(req.GetWant()) }
 
 var order = func() map[homelabv1.Action]int {
 	m := make(map[homelabv1.Action]int, len(table))

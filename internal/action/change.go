@@ -50,8 +50,8 @@ func ChangeText(c *homelabv1.Change) string {
 		return fmt.Sprintf("bring up %s with %s", change.Device, c.GetTo())
 	case change.IsFileSystem():
 		return fmt.Sprintf("grow the file system of %s from %s to %s", change.Device, c.GetFrom(), c.GetTo())
-	case change.Is(setting.K3sToken) && c.GetTo() == bootstrapToken:
-		return "new bootstrap token"
+	case change.Is(setting.K3sToken) && c.GetTo() == workerToken:
+		return "new worker token"
 	case change.Is(setting.K3sToken):
 		return "new cluster token"
 	case change.Is(setting.Packages):
@@ -112,17 +112,17 @@ func shortKey(line string) string {
 	return line
 }
 
-// bootstrapToken is the new value in the change of a worker's token. The change after a rotation has no value.
-const bootstrapToken = "bootstrap"
+// workerToken is the new value in the change of a worker's token. The change after a rotation has no value.
+const workerToken = "bootstrap"
 
-// NewBootstrapToken returns the change that replaces a worker's bootstrap token.
-func NewBootstrapToken(cost homelabv1.ChangeCost) *homelabv1.Change {
-	return &homelabv1.Change{Setting: string(setting.K3sToken), To: bootstrapToken, Cost: cost}
+// NewWorkerToken returns the change that gives a worker the agent token of its cluster, or else the bootstrap token.
+func NewWorkerToken(cost homelabv1.ChangeCost) *homelabv1.Change {
+	return &homelabv1.Change{Setting: string(setting.K3sToken), To: workerToken, Cost: cost}
 }
 
-// RenewsBootstrapToken reports whether the changes include that of NewBootstrapToken.
-func RenewsBootstrapToken(changes []*homelabv1.Change) bool {
+// RenewsWorkerToken reports whether the changes include that of NewWorkerToken.
+func RenewsWorkerToken(changes []*homelabv1.Change) bool {
 	return slices.ContainsFunc(changes, func(c *homelabv1.Change) bool {
-		return setting.Parse(c).Is(setting.K3sToken) && c.GetTo() == bootstrapToken
+		return setting.Parse(c).Is(setting.K3sToken) && c.GetTo() == workerToken
 	})
 }

@@ -43,6 +43,12 @@ const (
 	CreateWorkerTokenScript = scriptEnv + "timeout -k 1 40 k3s kubectl create -f -\n" // an unreachable webhook can take 30 s
 )
 
+// BootstrapTokensOff is the argument of kube-apiserver with which a server refuses all bootstrap tokens.
+const BootstrapTokensOff = "enable-bootstrap-token-auth=false"
+
+// FindBootstrapTokensOffScript succeeds if a server's configuration or unit has that argument.
+const FindBootstrapTokensOffScript = "cat " + ConfigPath + " " + ConfigPath + ".d/* /etc/systemd/system/k3s*.service 2>/dev/null | grep -q " + BootstrapTokensOff
+
 // workerTokenManifest is the Secret that k3s token create --ttl 0 makes, with our label.
 const workerTokenManifest = `apiVersion: v1
 kind: Secret

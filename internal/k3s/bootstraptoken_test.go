@@ -33,3 +33,13 @@ func TestProbeShowsOnlyTheIDOfABootstrapToken(t *testing.T) {
 		expect.Equal(t, token+" is outdated after a rotation", TokenOutdated(p.TokenID, TokenID(NewSecret("new"))), want == "")
 	}
 }
+
+func TestDeniedByNamesTheWebhookOrPolicy(t *testing.T) {
+	for message, want := range map[string]string{
+		`Error from server: admission webhook "validate.kyverno.svc-fail" denied the request: no`:         "admission webhook validate.kyverno.svc-fail",
+		`secrets "x" is forbidden: ValidatingAdmissionPolicy 'no-tokens' with binding 'b' denied request`: "ValidatingAdmissionPolicy no-tokens",
+		`secrets "x" is forbidden: exceeded quota`:                                                        "",
+	} {
+		expect.Equal(t, message, DeniedBy(message), want)
+	}
+}

@@ -270,8 +270,10 @@ func IsSharedSetting(key string) bool {
 func WhyImmutable(key string) string { return sharedSettings[strings.TrimRight(key, "+")] }
 
 // IsPerNode reports whether a setting's value must be unique to one Node.
-func IsPerNode(key string) bool {
+func IsPerNode(key string, value any) bool {
 	switch strings.TrimRight(key, "+") {
+	case "bind-address": // a worker's kubelet listens on it too
+		return value != "0.0.0.0" && value != "::"
 	case "advertise-address", "node-external-ip", "node-internal-dns", "node-external-dns":
 		return true
 	}

@@ -113,6 +113,8 @@ type Probe struct {
 	UserFiles []string
 	// TokenID identifies the token in TokenPath; "" when it was not read, or is an agent token or a bootstrap token.
 	TokenID string
+	// AgentTokenID is like TokenID, for an agent token.
+	AgentTokenID string
 	// BootstrapTokenID is "" unless that file has a bootstrap token.
 	BootstrapTokenID string
 	// CAHash identifies the CA of a server; "" when it was not read.
@@ -171,6 +173,9 @@ func ParseProbe(out []byte) (Probe, error) {
 	p.Config = readConfig(sections)
 	sum, _ := readSection(sections, "token-sum", 0)
 	p.TokenID = tokenIDOfSum(sum)
+	if agentSum, found := strings.CutPrefix(sum, agentSumPrefix); found {
+		p.AgentTokenID = tokenIDOfSum(agentSum)
+	}
 	if id, found := strings.CutPrefix(sum, bootstrapIDPrefix); found {
 		p.BootstrapTokenID = id
 	}

@@ -103,18 +103,21 @@ func TokenOutdated(node, cluster string) bool {
 	return node != "" && cluster != "" && node != cluster
 }
 
-// tokenSection prints the SHA-256 of the password in the node's token file, or only the id of a bootstrap token. It skips an
-// agent token. A rotation changes neither of those two.
+// tokenSection prints the SHA-256 of the password in the node's token file, or only the id of a bootstrap token.
 var tokenSection = `section token-sum 2 sh -c 'read -r t <` + TokenPath + `; login=${t#K10*::}
 case $login in
-"" | ` + agentUser + `:*) exit 1 ;;
+"") exit 1 ;;
+` + agentUser + `:*) printf ` + agentSumPrefix + `; printf %s "${login#*:}" | sha256sum ;;
 ` + bootstrapTokenGlob + `) echo "` + bootstrapIDPrefix + `${login%.*}" ;;
 *) printf %s "${t#K10*::*:}" | sha256sum ;;
 esac'
 `
 
-// bootstrapIDPrefix precedes the id of a bootstrap token in the output of tokenSection.
-const bootstrapIDPrefix = "id:"
+// In the output of tokenSection, these precede the id of a bootstrap token, and the digest of an agent token.
+const (
+	bootstrapIDPrefix = "id:"
+	agentSumPrefix    = "agent:"
+)
 
 // CAHash returns the CA hash in a cluster's tokens, as k3s calculates it: the hex SHA-256 of the CA
 // file that /cacerts serves. If the file has several certificates (a custom CA, or after a

@@ -32,6 +32,16 @@ func UnreachableWebhook(message string) string {
 	return ""
 }
 
+var denialPattern = regexp.MustCompile(`(admission webhook|ValidatingAdmissionPolicy) ["']([a-z0-9.-]+)["'].* denied`)
+
+// DeniedBy names the webhook or policy that has denied a request according to kubectl's error, or returns "".
+func DeniedBy(message string) string {
+	if match := denialPattern.FindStringSubmatch(message); match != nil {
+		return match[1] + " " + match[2]
+	}
+	return ""
+}
+
 // IgnoreWebhookCommand returns the command after which requests pass while a webhook is unreachable.
 func IgnoreWebhookCommand(kind WebhookKind, configuration, webhook string) []string {
 	patch := fmt.Sprintf(`{"webhooks":[{"name":%q,"failurePolicy":"Ignore"}]}`, webhook)

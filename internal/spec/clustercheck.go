@@ -109,7 +109,7 @@ func (c *clusterChecker) checkPerNodeSettings() {
 		config map[string]any
 		role   Role // "" for both
 	}{"k3s.config": {k.Config, ""}, "k3s.servers.config": {k.Servers.Config, RoleServer}, "k3s.agents.config": {k.Agents.Config, RoleAgent}} {
-		for key := range section.config {
+		for key, value := range section.config {
 			gets := xslices.Without(c.guests, func(e guestEntry) bool {
 				m := e.guest.K3s
 				if m == nil {
@@ -118,7 +118,7 @@ func (c *clusterChecker) checkPerNodeSettings() {
 				otherRole := section.role != "" && section.role != m.Role
 				return otherRole || k3s.SettingsForRole(m.Role, section.config)[key] == nil
 			})
-			if n := c.nodes[joinPath(path, key)]; n != nil && k3s.IsPerNode(key) && len(gets) > 1 {
+			if n := c.nodes[joinPath(path, key)]; n != nil && k3s.IsPerNode(key, value) && len(gets) > 1 {
 				c.addFault(n, joinPath(path, key), "applies to a single node; move it to guests.NAME.k3s.config")
 			}
 		}

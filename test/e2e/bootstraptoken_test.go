@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/sys/sh"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -42,7 +41,8 @@ func (l *lab) mustGetNewToken(change func()) {
 func TestWorkerGetsANewBootstrapTokenWhenItsSecretIsGone(t *testing.T) {
 	runInParallel(t)
 	l := newLab(t, options{hosts: 2})
-	l.applyChanges(withTimeout("soak", "1s"), withTimeout("join", "15s"), withTimeout("unwellAfter", "2s"))
+	l.applyChanges(withTimeout("soak", "1s"), withTimeout("join", "15s"), withTimeout("unwellAfter", "2s"),
+		withK3sKeys(doc{"agents": doc{"labels": doc{"node-role.kubernetes.io/worker": "true"}}}))
 	const restartWorker = "systemctl restart --no-block k3s-agent"
 
 	l.stage("a healthy worker is not restarted", func(l *lab) {
@@ -68,6 +68,7 @@ func TestWorkerGetsANewBootstrapTokenWhenItsSecretIsGone(t *testing.T) {
 			l.inGuest("k3s-1", "k3s kubectl delete node k3s-2")
 			l.awaitHealth("k3s-2", "unwell")
 			l.converge(l.spec)
+			l.mustChangeNothing(l.spec) // the new Node has its labels
 		})
 	})
 	l.stage("automatic repair", func(l *lab) {
@@ -80,32 +81,68 @@ func TestWorkerGetsANewBootstrapTokenWhenItsSecretIsGone(t *testing.T) {
 	})
 }
 
-func TestWorkerJoinsWithTheServerTokenIfTheClusterRefusesBootstrapTokens(t *testing.T) {
+func TestWorkerNeverGetsTheServerToken(t *testing.T) {
 	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
-	l.changeSpec(withK3sKeys(doc{"config": doc{"kube-apiserver-arg": []string{"enable-bootstrap-token-auth=false"}}}))
+	l.changeSpec(withTimeout("soak", "1s"), withK3sKeys(doc{"config": doc{"kube-apiserver-arg": []string{k3s.BootstrapTokensOff}}}))
 
-	r := l.hlctl("apply", "-f", l.spec, "--yes")
-	r.wantExit(t, 0)
-	expect.Contains(t, strings.Join(strings.Fields(r.stdout+r.stderr), " "), "this worker gets the server token", "the server refuses the bootstrap token")
-	l.inGuest("k3s-2", "grep -q ::server: "+k3s.TokenPath)
-	l.mustChangeNothing(l.spec)
+	l.stage("a failed join names the setting", func(l *lab) {
+		r := l.hlctl("apply", "-f", l.spec, "--yes")
+		r.wantExit(t, 1)
+		expect.Contains(t, inOneLine(r.stdout+r.stderr), "the server refuses the bootstrap token", k3s.BootstrapTokensOff)
+		l.inGuest("k3s-2", "test ! -e "+k3s.TokenPath)
+
+		l.changeSpec(withK3sKeys(doc{"config": doc{}}))
+		l.converge(l.spec)
+	})
+
+	id := l.bootstrapTokenOf("k3s-2")
+	serverToken := l.output("k3s-1", "cat "+k3s.ServerToken)
+	for name, token := range map[string]string{
+		"an altered file":                       "something-else",
+		"the server token":                      serverToken,
+		"its password with the user of workers": strings.Replace(serverToken, "::server:", "::node:", 1),
+	} {
+		l.stage(name, func(l *lab) {
+			l.inGuest("k3s-2", "echo "+token+" >"+k3s.TokenPath)
+			expect.Absent(l.t, l.mustApply(l.spec, 0).String(), "drain/", "restart")
+			expect.Equal(l.t, "the worker's token", l.bootstrapTokenOf("k3s-2"), id)
+		})
+	}
+
+	l.stage("a rotation", func(l *lab) {
+		l.inGuest("k3s-2", "echo "+serverToken+" >"+k3s.TokenPath)
+		l.inGuest("k3s-1", "k3s token rotate --new-token=other")
+		l.mustApply(l.spec, 0)
+		expect.Equal(l.t, "the worker's token", l.bootstrapTokenOf("k3s-2"), id)
+		l.mustChangeNothing(l.spec)
+	})
+
+	l.stage("no recreation without a token", func(l *lab) {
+		l.applyChanges(withK3sKeys(doc{"config": doc{"kube-apiserver-arg": []string{k3s.BootstrapTokensOff}}}))
+		before := l.guestFingerprints("k3s-2")
+		l.mustReport(l.runConfirmed("guests", "recreate", "k3s-2"), k3s.BootstrapTokensOff)
+		l.mustHaveFingerprints(before, "k3s-2")
+	})
 }
 
-func TestTakeoverKeepsAWorkersBootstrapToken(t *testing.T) {
+func TestTakeoverMovesAWorkerToTheBootstrapToken(t *testing.T) {
 	runInParallel(t)
 	l := newSteadyLab(t, options{hosts: 2})
-	token, secret := k3s.NewWorkerToken(rand.Text())
-	l.k3sByHand("control", 1, "sh -s - server --cluster-init && echo "+sh.Quote(secret.Reveal())+" | sudo k3s kubectl create -f -")
-	l.k3sByHand("worker", 2, "sh -s - agent --server https://"+l.net+".31:6443 --token "+token.Reveal())
+	token := " --token " + rand.Text()
+	l.k3sByHand("control", 1, "sh -s - server --cluster-init"+token)
+	l.k3sByHand("worker", 2, "sh -s - agent --server https://"+l.net+".31:6443"+token)
 
 	spec := l.path("imported.yaml")
 	l.mustSay(l.hlctl("import", "--all", "--write", "-f", spec), 0)
 	spec = l.writeEditedSpec(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "1m", "soak": "1s"} })
 	l.mustDo(0, "guests", "adopt", "control", "-f", spec)
 	l.mustDo(0, "guests", "adopt", "worker", "-f", spec)
-	l.mustDo(0, "apply", "-f", spec, "--take-over", "worker")
+	l.mustDo(0, "apply", "-f", spec)
+	l.mustDo(0, "guests", "restart", "worker")
+	expect.Absent(t, l.output("control", "k3s kubectl -n kube-system get secrets -l homelab/worker-token -o json"), "bootstrap-token-")
 
-	expect.Equal(t, "the worker's token", l.bootstrapTokenOf("worker"), k3s.BootstrapTokenID(token))
+	l.mustDo(0, "apply", "-f", spec, "--take-over", "worker")
+	l.inGuest("control", "k3s kubectl -n kube-system get secret bootstrap-token-"+l.bootstrapTokenOf("worker"))
 	l.mustChangeNothing(spec)
 }

@@ -337,7 +337,9 @@ func checkJoin(p *planner, g *assess.Guest) blocker.Reason {
 	f.Add(checkDatastore(p, g))
 	f.Add(checkJoinVersion(p, g))
 	f.Add(checkCriticalSettings(p, g))
-	f.Add(checkTokenRotation(p, g))
+	if cmp.Or(g.SpecEntry, g.Want).IsServer() {
+		f.Add(checkTokenRotation(p, g))
+	}
 	f.Add(checkUnmanagedVoters(p, g))
 	return f.Reason()
 }
@@ -525,7 +527,7 @@ func explainSettingMismatch(p *planner, s comparedServer, d k3s.SettingChange) b
 	return blocker.Refused(fmt.Sprintf("k3s requires the same settings on all servers, and %s does not have this change yet: %s", s.name, text)).With(remediation.Apply.To("first update the existing servers"), correct)
 }
 
-// checkTokenRotation refuses to let a guest leave or join after k3s token rotate, until another server has the new token.
+// checkTokenRotation refuses to let a server leave or join after k3s token rotate, until another server has the new token.
 // Before that no server accepts the token, and the guest may have its only copy.
 func checkTokenRotation(p *planner, g *assess.Guest) blocker.Reason {
 	var old []string

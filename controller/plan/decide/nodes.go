@@ -128,7 +128,7 @@ func uncordonNodes(p *planner) {
 func labelNodes(p *planner) {
 	for _, g := range p.guests {
 		cause := SpecChanged
-		if p.has(g, Recreate) {
+		if p.has(g, Recreate) || isNodeDeleted(p, g) {
 			cause = Missing
 		}
 		labelNode(p, g, cause)
@@ -169,7 +169,12 @@ func labelNode(p *planner, g *assess.Guest, cause Cause) {
 
 // getsNewNode reports whether the plan registers a new Node for the guest.
 func getsNewNode(p *planner, g *assess.Guest) bool {
-	return (!g.HasJoined() || p.has(g, Recreate, Remove, SetAside)) && p.joins(g)
+	return (!g.HasJoined() || p.has(g, Recreate, Remove, SetAside) || isNodeDeleted(p, g)) && p.joins(g)
+}
+
+// isNodeDeleted reports whether somebody has deleted the Node of a guest that had joined.
+func isNodeDeleted(p *planner, g *assess.Guest) bool {
+	return g.HasJoined() && fact.IsYes(p.Cluster.API) && p.Node(g) == nil
 }
 
 func labelChanges(p *planner, g *assess.Guest) (changes []*homelabv1.Change) {

@@ -2861,7 +2861,9 @@ type K3SLook struct {
 	// Whether k3s does not start because etcd cannot read its own files.
 	EtcdDamaged bool `protobuf:"varint,900,opt,name=etcd_damaged,json=etcdDamaged,proto3" json:"etcd_damaged,omitempty"`
 	// How registries.yaml compares with LookRequest.registries_file. Unset if it was not asked.
-	Registries    *FileComparison `protobuf:"bytes,1070,opt,name=registries,proto3" json:"registries,omitempty"`
+	Registries *FileComparison `protobuf:"bytes,1070,opt,name=registries,proto3" json:"registries,omitempty"`
+	// Like token_id, for a token with the user of workers. That user can have the password of the server token too.
+	AgentTokenId  string `protobuf:"bytes,51,opt,name=agent_token_id,json=agentTokenId,proto3" json:"agent_token_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3076,6 +3078,13 @@ func (x *K3SLook) GetRegistries() *FileComparison {
 		return x.Registries
 	}
 	return nil
+}
+
+func (x *K3SLook) GetAgentTokenId() string {
+	if x != nil {
+		return x.AgentTokenId
+	}
+	return ""
 }
 
 // FileComparison says whether a guest has the content of a file on its host. It has no digest, because viewers could use one
@@ -3975,7 +3984,7 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\x93\t\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xb9\t\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -4010,7 +4019,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\fetcd_damaged\x18\x84\a \x01(\bR\vetcdDamaged\x12;\n" +
 	"\n" +
 	"registries\x18\xae\b \x01(\v2\x1a.homelab.v1.FileComparisonR\n" +
-	"registries\"P\n" +
+	"registries\x12$\n" +
+	"\x0eagent_token_id\x183 \x01(\tR\fagentTokenId\"P\n" +
 	"\x0eFileComparison\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12&\n" +
 	"\x05equal\x18\x02 \x01(\v2\x10.homelab.v1.FactR\x05equal\"V\n" +

@@ -98,7 +98,8 @@ section files 5 ls -d /usr/local/bin/k3s /var/lib/rancher/k3s/server/db/etcd/mem
 section version 10 k3s --version
 section token-sum 2 sh -c 'read -r t </etc/rancher/k3s/token; login=${t#K10*::}
 case $login in
-"" | node:*) exit 1 ;;
+"") exit 1 ;;
+node:*) printf agent:; printf %s "${login#*:}" | sha256sum ;;
 [a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9].[a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9][a-z0-9]) echo "id:${login%.*}" ;;
 *) printf %s "${t#K10*::*:}" | sha256sum ;;
 esac'
