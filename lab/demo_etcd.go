@@ -63,7 +63,7 @@ type nodeObject struct {
 }
 
 const (
-	nodesPrefix  = "/registry/nodes/"
+	nodesPrefix  = "/registry/minions/"
 	probeTimeout = 20 * time.Second
 )
 

@@ -315,7 +315,7 @@ func (s *story) readRequests(t *testing.T, asked, history []byte) {
 	var a struct {
 		Destroy       []string
 		Operation     *assess.Operation
-		Snapshot      struct{ Name, At, Version string } // for restore
+		Snapshot      struct{ Name, At, Version, Settings string } // for restore
 		Heal          bool
 		Escalate      bool
 		Delete        map[string]string
@@ -341,6 +341,9 @@ func (s *story) readRequests(t *testing.T, asked, history []byte) {
 	s.want.GuestsOfOtherSpecs = a.OfOthers
 	if a.Snapshot.Name != "" {
 		s.want.Operation.Snapshot = &homelabv1.Snapshot{Name: a.Snapshot.Name, At: timestamppb.New(s.parseTime(t, a.Snapshot.At)), K3SVersion: a.Snapshot.Version}
+	}
+	if a.Snapshot.Settings != "" {
+		s.want.Operation.Snapshot.ServerSettings = []string{a.Snapshot.Settings}
 	}
 	for _, name := range a.Destroy {
 		s.want.Destroy[name] = true

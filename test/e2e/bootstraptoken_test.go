@@ -88,11 +88,11 @@ func TestWorkerNeverGetsTheServerToken(t *testing.T) {
 
 	l.stage("a failed join names the setting", func(l *lab) {
 		r := l.hlctl("apply", "-f", l.spec, "--yes")
-		r.wantExit(t, 1)
-		expect.Contains(t, inOneLine(r.stdout+r.stderr), "the server refuses the bootstrap token", k3s.BootstrapTokensOff)
+		r.wantExit(l.t, 3)
+		expect.Contains(l.t, inOneLine(r.stdout+r.stderr), "the server refuses the bootstrap token", k3s.BootstrapTokensOff)
 		l.inGuest("k3s-2", "test ! -e "+k3s.TokenPath)
 
-		l.changeSpec(withK3sKeys(doc{"config": doc{}}))
+		l.changeSpec(func(d doc) { delete(at(d, "k3s", "config"), "kube-apiserver-arg") })
 		l.converge(l.spec)
 	})
 

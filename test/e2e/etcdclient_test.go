@@ -72,7 +72,7 @@ func (e *etcd) clientFor(n int) *clientv3.Client {
 	return c
 }
 
-const nodesPrefix = "/registry/nodes/"
+const nodesPrefix = "/registry/minions/"
 
 // nodeUIDs returns the uids of all Node objects, read through k3s-n.
 func (e *etcd) nodeUIDs(c *clientv3.Client) map[string]string {

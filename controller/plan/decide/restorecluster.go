@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
@@ -16,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/k3s/workload"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // restoreCluster discards the cluster as it is. The next plan creates it again from the data of an etcd snapshot.
@@ -143,7 +143,7 @@ func checkRestore(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
 		reason.Cause = homelabv1.Cause_CAUSE_SNAPSHOT_UNUSABLE
 		return reason
 	}
-	if reason := checkSettingsMatchSnapshot(p, snap); reason.Blocks() {
+	if reason := cmp.Or(checkSettingsMatchSnapshot(p, snap), checkOwnSettingsShared(p)); reason.Blocks() {
 		return reason
 	}
 
@@ -206,33 +206,59 @@ func checkUnmanagedStopped(p *planner) blocker.Reason {
 	return reason.With(remediation.Manual("adopt these servers, or stop and disable k3s on them"), despite)
 }
 
-// checkSettingsMatchSnapshot refuses settings that no cluster can change and that differ from the snapshot's. The servers show what
-// those were, unless the snapshot is older than their cluster. A server that keeps its disk also keeps the settings that the Spec
-// lacks, so those matter only if another server gets a new disk.
-func checkSettingsMatchSnapshot(p *planner, snap *homelabv1.Snapshot) (reason blocker.Reason) {
-	if created, err := time.Parse(time.RFC3339, p.Desired.Cluster.GetCreated()); err == nil && snap.GetAt().AsTime().Before(created) {
-		return reason
-	}
-
-	allKeep := !slices.ContainsFunc(p.servers, func(s *assess.Guest) bool {
-		return s.HostInService() && s.Host.Obs != nil && !keepsOwnSettings(p, s)
-	})
-	for _, s := range p.servers {
-		conflicts := func(d k3s.SettingChange) bool {
-			if keepsOwnSettings(p, s) && isOwnSetting(s, d) {
-				return !allKeep
-			}
-			return k3s.WhyImmutable(d.Key) != ""
-		}
-
-		differ, known := p.Drift(s).CriticalSettings(s.Want.K3s)
-		switch i := slices.IndexFunc(differ, conflicts); {
-		case !known:
-		case i < 0:
-			return blocker.Reason{}
-		default:
-			reason = explainSettingMismatch(p, comparedServer{name: s.Name, foreign: true}, differ[i])
+// checkSettingsMatchSnapshot refuses settings that no cluster can change, and that differ from those of the snapshot's servers.
+func checkSettingsMatchSnapshot(p *planner, snap *homelabv1.Snapshot) blocker.Reason {
+	var f blocker.Reasons
+	for _, s := range restoredServers(p) {
+		for _, d := range diffWithSnapshot(p, s, snap) {
+			f.AddOnce(explainSettingMismatch(p, comparedServer{name: "the snapshot"}, d))
 		}
 	}
-	return reason
+	return f.Reason()
+}
+
+// diffWithSnapshot returns the settings that a server would lack or add after a restore. One that keeps its disk also keeps the settings
+// that the Spec lacks.
+func diffWithSnapshot(p *planner, s *assess.Guest, snap *homelabv1.Snapshot) (differ []k3s.SettingChange) {
+	own := ownSettings(p, s)
+	for _, settings := range snap.GetServerSettings() {
+		differ = slices.DeleteFunc(p.DiffSharedSettings(settings, s.Want.K3s, false), func(d k3s.SettingChange) bool {
+			isKept := slices.ContainsFunc(own, func(kept k3s.SettingChange) bool {
+				return d.To == "" && kept.Key == d.Key && k3s.SettingChange{Key: d.Key, From: d.From, To: kept.From}.SameInEffect()
+			})
+			return isKept || k3s.WhyImmutable(d.Key) == ""
+		})
+		if len(differ) == 0 {
+			break
+		}
+	}
+	return differ
+}
+
+// checkOwnSettingsShared refuses a restore in which one server keeps a shared setting that the Spec lacks, while another gets a new disk.
+func checkOwnSettingsShared(p *planner) blocker.Reason {
+	servers := restoredServers(p)
+	if !slices.ContainsFunc(servers, func(s *assess.Guest) bool { return !keepsOwnSettings(p, s) }) {
+		return blocker.Reason{}
+	}
+	for _, s := range servers {
+		if own := ownSettings(p, s); len(own) > 0 {
+			return explainSettingMismatch(p, comparedServer{name: s.Name, foreign: true}, own[0])
+		}
+	}
+	return blocker.Reason{}
+}
+
+// ownSettings returns the shared settings that a server keeps through a restore, although the Spec lacks them.
+func ownSettings(p *planner, s *assess.Guest) []k3s.SettingChange {
+	differ, known := p.Drift(s).CriticalSettings(s.Want.K3s)
+	if !known || !keepsOwnSettings(p, s) {
+		return nil
+	}
+	return xslices.Filter(differ, func(d k3s.SettingChange) bool { return isOwnSetting(s, d) })
+}
+
+// restoredServers returns the servers that take part in a restore.
+func restoredServers(p *planner) []*assess.Guest {
+	return xslices.Filter(p.servers, func(s *assess.Guest) bool { return s.HostInService() && s.Host.Obs != nil })
 }

@@ -18,7 +18,7 @@ import (
 type store struct{ c *clientv3.Client }
 
 const (
-	nodesKey   = "/registry/nodes/"
+	nodesKey   = "/registry/minions/"
 	secretsKey = "/registry/secrets/"
 	leasesKey  = "/registry/leases/kube-node-lease/"
 	spacesKey  = "/registry/namespaces/"
