@@ -26,6 +26,12 @@ func (s *Steps) CheckCluster(ctx context.Context, req *agentv1.CheckClusterReque
 	if within := req.GetManifestErrorsWithin(); err == nil && within != nil {
 		err = addManifestFaults(ctx, api, within.AsDuration(), resp)
 	}
+	if err == nil && req.GetManifestErrorsWithin() != nil {
+		err = addReleaseFaults(ctx, api, resp)
+	}
+	if err == nil && req.GetCharts() {
+		err = addCharts(ctx, api, resp)
+	}
 	if err == nil && req.GetHostPaths() {
 		err = addWorkloadData(ctx, api, resp)
 	}

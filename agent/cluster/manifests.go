@@ -67,12 +67,15 @@ func readManifestsView(ctx context.Context, sh *guest.Shell, seen cachedManifest
 	return view, seen
 }
 
-// manifestLosses compares the guest's current manifests with the wanted manifests.
-func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant) (k3s.DeployedManifests, k3s.Losses, error) {
+// manifestLosses compares the guest's current manifests with the wanted manifests. It skips those at the paths in held.
+func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant, held ...string) (k3s.DeployedManifests, k3s.Losses, error) {
 	if u.role != k3s.Server {
 		return nil, k3s.Losses{}, nil
 	}
 	placed, err := readPlacedManifests(ctx, u.sh)
+	for _, path := range held {
+		delete(placed, path)
+	}
 	if len(placed) == 0 {
 		return nil, k3s.Losses{}, err
 	}
@@ -85,8 +88,8 @@ func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant) (k
 
 // prepareManifests ensures that an update's new manifests delete exactly the objects that the plan
 // named. It must run before any file is written.
-func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest) error {
-	placed, l, err := manifestLosses(ctx, u, req.GetK3S())
+func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest, held []string) error {
+	placed, l, err := manifestLosses(ctx, u, req.GetK3S(), held...)
 	if err != nil {
 		return err
 	}
@@ -105,20 +108,22 @@ func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest) 
 	if l, err = keepSharedVIPObjects(ctx, u, placed, l); err != nil {
 		return err
 	}
-	if err := labelObjects(ctx, u.session, "protect", k3s.ProtectScript, placed.Names(l.Moved)); err != nil {
+	const leaving = "the objects that leave their manifests"
+	if err := changeObjects(ctx, u.session, "protect", leaving, k3s.ProtectScript, placed.Names(l.Moved)); err != nil {
 		return err
 	}
-	return labelObjects(ctx, u.session, "unprotect", k3s.UnprotectScript, placed.Names(l.Gone))
+	return changeObjects(ctx, u.session, "unprotect", leaving, k3s.UnprotectScript, placed.Names(l.Gone))
 }
 
-func labelObjects(ctx context.Context, s *session, verb, script, names string) error {
+// changeObjects runs a script that labels or annotates the objects in names. what describes those objects.
+func changeObjects(ctx context.Context, s *session, verb, what, script, names string) error {
 	if names == "" {
 		return nil
 	}
-	return s.e.Call(step.CallGuest, []string{verb, "objects of manifests"}, func() (int, error) {
+	return s.e.Call(step.CallGuest, []string{verb, what}, func() (int, error) {
 		res, err := s.sh.Run(ctx, script, strings.NewReader(names))
 		if err == nil && res.Exit != 0 && !k3s.OnlyMissing(res.Exit, res.Stderr) {
-			return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check("label the objects that leave their manifests"))
+			return res.Exit, errdefs.Errorf(errdefs.ErrUnavailable, "%w", res.Check(verb+" "+what))
 		}
 		return 0, err
 	})
@@ -126,11 +131,17 @@ func labelObjects(ctx context.Context, s *session, verb, script, names string) e
 
 // filesToWrite returns the k3s files to write to the guest, without those at the paths in stay.
 func filesToWrite(want *homelabv1.K3SWant, stay []string) (files []*homelabv1.K3SFile) {
+	charts := k3s.ChartsOf(want.GetFiles())
+	policy := k3s.Abort
+	if want.GetRetriesCharts() {
+		policy = k3s.Retry
+	}
+
 	for _, f := range want.GetFiles() {
 		switch {
 		case slices.Contains(stay, f.GetPath()):
 		case k3s.IsManifest(f.GetPath()):
-			files = append(files, &homelabv1.K3SFile{Path: f.GetPath(), Text: k3s.GuardDataObjects(f.GetText())})
+			files = append(files, &homelabv1.K3SFile{Path: f.GetPath(), Text: k3s.GuardDataObjects(charts.Guard(f.GetText(), policy))})
 		default:
 			files = append(files, f)
 		}

@@ -57,7 +57,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 
-	if err := prepareManifests(ctx, unit, req); err != nil {
+	if err := u.prepareCharts(ctx, req); err != nil {
 		return nil, err
 	}
 	if err := u.relabel(ctx, req.GetStep().GetChanges()); err != nil {
@@ -67,7 +67,7 @@ func (s *Steps) update(ctx context.Context, req *agentv1.RunRequest, e step.Emit
 		return nil, err
 	}
 	if action.LiveOnly(req.GetStep().GetChanges()) {
-		if err := u.installer.writeExtraFiles(ctx, copiedPaths(u.k3s)); err != nil {
+		if err := u.installer.writeExtraFiles(ctx, append(copiedPaths(u.k3s), u.heldManifests...)); err != nil {
 			return nil, err
 		}
 		return step.Done(true, "updated the k3s files"), nil
@@ -204,6 +204,8 @@ type k3sUpdate struct {
 	config           []byte // the new config.yaml
 	differs          bool
 	begun            bool // an interrupted attempt has already begun the update
+	// heldManifests are the paths of the manifests that stay as they are.
+	heldManifests []string
 }
 
 // prepare computes the new config.yaml, and whether anything must change.
@@ -273,7 +275,7 @@ func (u *k3sUpdate) install(ctx context.Context, script []byte, start k3s.Start)
 	if err := u.writeConfigFile(ctx, k3s.ConfigPath, u.config); err != nil {
 		return err
 	}
-	if err := u.installer.writeExtraFiles(ctx, nil); err != nil {
+	if err := u.installer.writeExtraFiles(ctx, u.heldManifests); err != nil {
 		return err
 	}
 	if err := u.writeFile(ctx, "script", k3s.ScriptPath, 0o700, bytes.NewReader(script)); err != nil {

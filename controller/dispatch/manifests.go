@@ -28,3 +28,9 @@ func (m *manifests) withholdDeletingManifests(guest string, want *homelabv1.K3SW
 	m.withheld.set(guest, paths)
 	want.Files = slices.DeleteFunc(want.GetFiles(), func(f *homelabv1.K3SFile) bool { return slices.Contains(paths, f.GetPath()) })
 }
+
+// retriesCharts reports whether every server accepts the failure policy retry, both before and after this run.
+func (r *run) retriesCharts() bool {
+	isOlder := func(n *homelabv1.Node) bool { return !k3s.KnowsRetry(n.GetVersion()) }
+	return r.sp.K3s != nil && k3s.KnowsRetry(r.sp.K3s.Version) && !slices.ContainsFunc(r.cluster.Servers(), isOlder)
+}

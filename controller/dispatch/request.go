@@ -82,6 +82,9 @@ func (d *Dispatcher) buildRequest(ctx context.Context, s *homelabv1.Step) (*agen
 		req.AwaitsAuthorization = !d.run.authorizeHost(ctx, s, rec, req.GetWant())
 	}
 	err = d.fillGuestStep(ctx, s, w, rec, req)
+	if want := req.GetK3S(); want != nil {
+		want.RetriesCharts = d.run.retriesCharts()
+	}
 	if op := d.run.state.Request.Op; op != nil && op.DataDisks && d.run.StepOf(s.GetGuest(), homelabv1.Action_ACTION_DETACH) == nil {
 		// They go with the VM, as the step's loss says.
 		req.DataDisks = nil

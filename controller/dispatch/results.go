@@ -81,7 +81,7 @@ func (rs *Results) recordProgress(s *homelabv1.Step, l *agentv1.Learned, old rec
 		rs.progress.soaked.set(guest, l.GetSoaked())
 	case homelabv1.Action_ACTION_UPDATE:
 		rs.progress.soaked.set(guest, l.GetSoaked())
-		if old.Role == spec.RoleServer {
+		if old.Role == spec.RoleServer && !rs.run.sp.K3s.Charts().KeepManifests(s.GetChanges()) {
 			rs.manifests.serverUpdated.Store(true)
 		}
 	case homelabv1.Action_ACTION_STOP, homelabv1.Action_ACTION_HALT, homelabv1.Action_ACTION_LEAVE:

@@ -103,6 +103,7 @@ func (pl *stagePlanner) planWhenIdle(ctx context.Context) (fleet.State, *homelab
 		waitsUnlocked := pl.fleetLock.Held() == nil || (pl.req.IsLater() && findMoveObstacle(p) != "")
 		if wait.text == "" || left <= 0 || waitsUnlocked || pl.pauseReason() != "" {
 			p = pl.planner.WithWorkloadData(ctx, pl.req.Request, &w, p)
+			p = pl.planner.WithCharts(ctx, pl.req.Request, &w, p)
 			p = pl.planner.WithArchives(ctx, pl.req.Request, &w, p, confirmedListMaxAge)
 			pl.planner.Complete(ctx, pl.req.Request, w, p, pl.req.Number == 1)
 			if ctx.Err() != nil {

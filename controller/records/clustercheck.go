@@ -27,13 +27,22 @@ type ClusterCheck struct {
 	DataUnknown bool `json:"-"`
 	// Replicated are the workloads of operators that have several pods with claims, as NAMESPACE/NAME.
 	Replicated []string `json:"replicated,omitempty"`
+	// Charts are the cluster's HelmCharts that come from a repository, as they were last read for a plan.
+	Charts []*homelabv1.HelmChart `json:"charts,omitempty"`
+	// ChartsUnknown says, in the state of a plan, why the Charts could not be read.
+	ChartsUnknown string `json:"-"`
 }
 
 // Equal reports whether two records have the same content.
 func (c *ClusterCheck) Equal(other ClusterCheck) bool {
 	sameFaults := slices.EqualFunc(c.Faults, other.Faults, func(a, b Fault) bool { return a.Lasted == b.Lasted && proto.Equal(a.Fault, b.Fault) })
 	sameApplications := slices.EqualFunc(c.Applications, other.Applications, Application.equal)
-	return sameFaults && sameApplications && c.Unknown == other.Unknown && c.HasSameData(other)
+	return sameFaults && sameApplications && c.Unknown == other.Unknown && c.HasSameData(other) && c.HasSameCharts(other)
+}
+
+// HasSameCharts reports whether two records agree on the charts.
+func (c *ClusterCheck) HasSameCharts(other ClusterCheck) bool {
+	return c.ChartsUnknown == other.ChartsUnknown && slices.EqualFunc(c.Charts, other.Charts, func(a, b *homelabv1.HelmChart) bool { return proto.Equal(a, b) })
 }
 
 // HasSameData reports whether two records agree on where workloads keep data.

@@ -2,7 +2,9 @@ package records
 
 import (
 	"cmp"
+	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/homeiac/homelab/controller/plan/change"
@@ -79,7 +81,11 @@ func (r *Run) RecordStepSuccess(s *homelabv1.Step, known Lookup, res Result) []W
 		})
 	case homelabv1.Action_ACTION_UPDATE:
 		return managed(func(rec *Guest) {
+			had := rec.K3sFiles
 			rec.setAppliedK3sConfig(r.sp, r.sp.Guests[guest])
+			if r.sp.K3s.Charts().KeepManifests(s.GetChanges()) {
+				rec.keepManifests(had)
+			}
 			if s.GetRestarts() {
 				rec.BackAt = res.Now
 			}
@@ -245,6 +251,17 @@ func (r *Guest) setAppliedK3sConfig(sp *spec.Spec, g *spec.Guest) {
 	r.K3s = k3s.Comparable(k3s.SettingsForRole(g.K3s.Role, sp.K3s.ConfigOf(g.K3s)))
 	r.Updating = false
 	r.K3sFiles = k3s.Sums(sp.K3s.FilesOf(g.K3s))
+}
+
+// keepManifests records that a server still has the manifests with the digests in had.
+func (r *Guest) keepManifests(had map[string]string) {
+	isManifest := func(name, _ string) bool { return strings.HasPrefix(name, k3s.ManifestSettings) }
+	maps.DeleteFunc(r.K3sFiles, isManifest)
+	for name, sum := range had {
+		if isManifest(name, sum) {
+			r.K3sFiles[name] = sum
+		}
+	}
 }
 
 // recordLearned records what the agent found out during a step.

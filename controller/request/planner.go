@@ -44,6 +44,7 @@ func (pl *Planner) Plan(ctx context.Context, req Request) (*homelabv1.Plan, flee
 	w.Request.Reserved = req.FindReserved(w)
 	pl.SearchFileLists(ctx, req, w)
 	p := pl.WithWorkloadData(ctx, req, &w, pl.Make(req.Spec, w))
+	p = pl.WithCharts(ctx, req, &w, p)
 	p = pl.WithArchives(ctx, req, &w, p, 0)
 	pl.Complete(ctx, req, w, p, true)
 	if err := ctx.Err(); err != nil {

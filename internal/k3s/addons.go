@@ -38,6 +38,16 @@ type Addon struct {
 
 var manifestSum = regexp.MustCompile(`(?m)^([0-9a-f]{64}) +` + ManifestsDir + `hl-(\S+)\.yaml$`)
 
+// SpecManifestsIn returns the paths of the Spec's manifests in the output of ManifestSumsScript.
+func SpecManifestsIn(sums []byte) (paths []string) {
+	for _, m := range manifestSum.FindAllStringSubmatch(string(sums), -1) {
+		if path := ManifestsDir + "hl-" + m[2] + ".yaml"; IsSpecManifest(path) {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
 // PendingManifests returns the names of our manifests that k3s has not deployed. sums is the output of ManifestSumsScript.
 func PendingManifests(sums []byte, addons []Addon) (names []string) {
 	for _, m := range manifestSum.FindAllStringSubmatch(string(sums), -1) {

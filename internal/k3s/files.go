@@ -23,13 +23,18 @@ type File struct {
 	From    string // a path on the host to copy, instead of Text
 	// originalText is Text without our additions; "" if the file never has any.
 	originalText string
+	// getsPolicy is true for a manifest in which a chart gets a failure policy.
+	getsPolicy bool
 }
 
 // Sum returns a short digest of the content that is set in the Spec, for detecting changes. It omits our additions, because
-// they alone are no reason to restart k3s.
+// they alone are no reason to restart k3s. A failure policy counts, so that a server that got the manifest without one is updated.
 func (f File) Sum() string {
 	h := sha256.New()
 	_, _ = io.WriteString(h, f.From+"\x00")
+	if f.getsPolicy {
+		_, _ = io.WriteString(h, "failurePolicy\x00")
+	}
 	for text := cmp.Or(f.originalText, f.Text); text != ""; text = text[min(len(text), 1<<16):] { // in pieces, because a manifest can be large
 		_, _ = io.WriteString(h, text[:min(len(text), 1<<16)])
 	}
@@ -44,6 +49,9 @@ func (f File) MatchesSum(sum string) bool {
 	}
 	return f.originalText != "" && sum == File{Text: f.Text}.Sum()
 }
+
+// ManifestSettings begins the Setting of each manifest of the Spec.
+const ManifestSettings = "manifests."
 
 // kernelSetting names the sysctl file that protect-kernel-defaults in k3s.config requires.
 const kernelSetting = "kernel"
@@ -97,8 +105,10 @@ func (x Extras) Files(r Role) []File {
 	if r != Server {
 		return all
 	}
+	charts := x.Charts()
 	for _, name := range slices.Sorted(maps.Keys(x.Manifests)) {
-		all = append(all, File{Setting: "manifests." + name, Path: ManifestsDir + "hl-" + name + ".yaml", Text: x.Manifests[name]})
+		getsPolicy := slices.ContainsFunc(charts, func(c Chart) bool { return c.Manifest == name && charts.getsPolicy(c) })
+		all = append(all, File{Setting: ManifestSettings + name, Path: ManifestsDir + "hl-" + name + ".yaml", Text: x.Manifests[name], getsPolicy: getsPolicy})
 	}
 	if x.VIP.IsValid() {
 		all = append(all, x.VIPFile())

@@ -173,8 +173,14 @@ func guardInsertion(o Object) (edit insertion, ok bool) {
 		return insertion{into.Line, into.Column, " {" + strings.Join(entries, ", ") + "}", len(into.Value)}, true
 	case into.Kind != yaml.MappingNode || into.Anchor != "" || valueOf(into, PruneLabel) != nil:
 		return edit, false
-	case len(into.Content) == 0:
-		return insertion{into.Line, into.Column + 1, strings.Join(entries, ", "), 0}, true
+	}
+	return entriesInsertion(into, entries...), true
+}
+
+// entriesInsertion returns the insertion that adds entries at the beginning of a mapping.
+func entriesInsertion(into *yaml.Node, entries ...string) insertion {
+	if len(into.Content) == 0 {
+		return insertion{into.Line, into.Column + 1, strings.Join(entries, ", "), 0}
 	}
 
 	first := into.Content[0]
@@ -182,5 +188,5 @@ func guardInsertion(o Object) (edit insertion, ok bool) {
 	if into.Style&yaml.FlowStyle == 0 {
 		between = "\n" + strings.Repeat(" ", first.Column-1)
 	}
-	return insertion{first.Line, first.Column, strings.Join(entries, between) + between, 0}, true
+	return insertion{first.Line, first.Column, strings.Join(entries, between) + between, 0}
 }

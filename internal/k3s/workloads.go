@@ -43,6 +43,9 @@ func PageScript(c Collection, next string) string {
 // PagePath returns the path of a page in the API. AllPolicies has none.
 func PagePath(c Collection, next string) string {
 	path := string(c) + "?limit=500"
+	if strings.Contains(string(c), "?") {
+		path = string(c) + "&limit=500"
+	}
 	if next != "" {
 		path += "&continue=" + url.QueryEscape(next)
 	}

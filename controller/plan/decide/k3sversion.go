@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -25,13 +26,13 @@ func CheckK3sVersion(st *assess.State) blocker.Reason {
 	return blocker.Reason{}
 }
 
-// checkVersionChange is checkUpgrade for the version among a node's changes.
+// checkVersionChange returns why the version among a node's changes is refused.
 func checkVersionChange(p *planner, changes []*homelabv1.Change) blocker.Reason {
 	for _, c := range changes {
 		if !setting.Parse(c).Is(setting.K3sVersion) {
 			continue
 		}
-		if reason := checkUpgrade(p, c.GetFrom()); reason.Blocks() {
+		if reason := cmp.Or(checkUpgrade(p, c.GetFrom()), checkChartsSurviveUpgrade(p)); reason.Blocks() {
 			reason.Cause = homelabv1.Cause_CAUSE_VERSION_REFUSED
 			return reason
 		}

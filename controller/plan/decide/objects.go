@@ -6,16 +6,22 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/k3s"
 )
 
 // objectsDeletedByUpdate returns the objects that k3s deletes when a server is updated. Objects that hold data must be
 // confirmed by name.
-func objectsDeletedByUpdate(p *planner, g *assess.Guest) (objects []string) {
+func objectsDeletedByUpdate(p *planner, g *assess.Guest, changes []*homelabv1.Change) (objects []string) {
 	if !g.Want.IsServer() {
 		return nil
 	}
-	for _, id := range p.Drift(g).Manifests().Gone {
+
+	losses := p.Drift(g).Manifests()
+	if p.Spec.K3s.Charts().KeepManifests(changes) {
+		losses = p.Drift(g).VIPManifest()
+	}
+	for _, id := range losses.Gone {
 		objects = append(objects, string(id))
 		if id.StoresData() {
 			p.requireConfirmation(string(id))

@@ -48,6 +48,7 @@ func restartGuests(p *planner, needs needs) {
 		if action.Upgrades(u.changes) {
 			upgrades = true
 			warnOfKnownBreaks(p, g)
+			warnOfForeignCharts(p)
 		}
 		addRestart(p, Decision{Guest: g, Kind: Restart, Cause: SpecChanged}, n.restart, u)
 	}
@@ -101,7 +102,7 @@ func addRestart(p *planner, d Decision, vm restartNeed, k3s k3sUpdate) {
 	awaitRevival(p, &d)
 
 	if k3s.reason != "" {
-		d.Deletes = objectsDeletedByUpdate(p, g)
+		d.Deletes = objectsDeletedByUpdate(p, g, k3s.changes)
 	}
 	if action.Upgrades(k3s.changes) && g.Want.IsServer() {
 		r.SnapshotVia = snapshotBeforeUpgrade(p, g)

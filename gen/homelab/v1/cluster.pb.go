@@ -1520,6 +1520,8 @@ type K3SWant struct {
 	AppliedKeys []string `protobuf:"bytes,750,rep,name=applied_keys,json=appliedKeys,proto3" json:"applied_keys,omitempty"`
 	// The same for labels, key=value.
 	AppliedLabels []string `protobuf:"bytes,751,rep,name=applied_labels,json=appliedLabels,proto3" json:"applied_labels,omitempty"`
+	// Whether the k3s of every server knows the failure policy retry of a HelmChart.
+	RetriesCharts bool `protobuf:"varint,18,opt,name=retries_charts,json=retriesCharts,proto3" json:"retries_charts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1692,6 +1694,13 @@ func (x *K3SWant) GetAppliedLabels() []string {
 		return x.AppliedLabels
 	}
 	return nil
+}
+
+func (x *K3SWant) GetRetriesCharts() bool {
+	if x != nil {
+		return x.RetriesCharts
+	}
+	return false
 }
 
 // K3sRelease names files in Observation.k3s_cache by their SHA-256 in hex. An empty digest means that the host does not
@@ -2112,7 +2121,7 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	" \x01(\v2\x17.homelab.v1.RestorationR\vrestoration\x12\x1c\n" +
 	"\trestoring\x18\v \x01(\tR\trestoring\x12\x0e\n" +
 	"\x02id\x18F \x01(\tR\x02id\x12\x14\n" +
-	"\x05stale\x18Z \x01(\bR\x05stale\"\xe4\x04\n" +
+	"\x05stale\x18Z \x01(\bR\x05stale\"\x8b\x05\n" +
 	"\aK3sWant\x12$\n" +
 	"\x04role\x18\x01 \x01(\x0e2\x10.homelab.v1.RoleR\x04role\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12!\n" +
@@ -2136,7 +2145,8 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\breleases\x18\x10 \x01(\tR\breleases\x120\n" +
 	"\arelease\x18\x11 \x01(\v2\x16.homelab.v1.K3sReleaseR\arelease\x12\"\n" +
 	"\fapplied_keys\x18\xee\x05 \x03(\tR\vappliedKeys\x12&\n" +
-	"\x0eapplied_labels\x18\xef\x05 \x03(\tR\rappliedLabels\"\xb2\x01\n" +
+	"\x0eapplied_labels\x18\xef\x05 \x03(\tR\rappliedLabels\x12%\n" +
+	"\x0eretries_charts\x18\x12 \x01(\bR\rretriesCharts\"\xb2\x01\n" +
 	"\n" +
 	"K3sRelease\x12#\n" +
 	"\rbinary_sha256\x18\x01 \x01(\tR\fbinarySha256\x12#\n" +

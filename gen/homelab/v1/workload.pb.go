@@ -166,6 +166,12 @@ const (
 	AddOnFaultKind_ADD_ON_FAULT_KIND_NOT_INSTALLED AddOnFaultKind = 2
 	// A manifest is rejected.
 	AddOnFaultKind_ADD_ON_FAULT_KIND_REJECTED AddOnFaultKind = 3
+	// The upgrade of a chart has failed, and k3s tries again when the chart changes.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_RELEASE_FAILED AddOnFaultKind = 4
+	// The upgrade of a chart has failed, and k3s does nothing until somebody rolls the release back.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_RELEASE_ABORTED AddOnFaultKind = 5
+	// The first installation of a chart has failed.
+	AddOnFaultKind_ADD_ON_FAULT_KIND_RELEASE_NEVER_DEPLOYED AddOnFaultKind = 6
 )
 
 // Enum value maps for AddOnFaultKind.
@@ -175,12 +181,18 @@ var (
 		1: "ADD_ON_FAULT_KIND_NOT_READY",
 		2: "ADD_ON_FAULT_KIND_NOT_INSTALLED",
 		3: "ADD_ON_FAULT_KIND_REJECTED",
+		4: "ADD_ON_FAULT_KIND_RELEASE_FAILED",
+		5: "ADD_ON_FAULT_KIND_RELEASE_ABORTED",
+		6: "ADD_ON_FAULT_KIND_RELEASE_NEVER_DEPLOYED",
 	}
 	AddOnFaultKind_value = map[string]int32{
-		"ADD_ON_FAULT_KIND_UNSPECIFIED":   0,
-		"ADD_ON_FAULT_KIND_NOT_READY":     1,
-		"ADD_ON_FAULT_KIND_NOT_INSTALLED": 2,
-		"ADD_ON_FAULT_KIND_REJECTED":      3,
+		"ADD_ON_FAULT_KIND_UNSPECIFIED":            0,
+		"ADD_ON_FAULT_KIND_NOT_READY":              1,
+		"ADD_ON_FAULT_KIND_NOT_INSTALLED":          2,
+		"ADD_ON_FAULT_KIND_REJECTED":               3,
+		"ADD_ON_FAULT_KIND_RELEASE_FAILED":         4,
+		"ADD_ON_FAULT_KIND_RELEASE_ABORTED":        5,
+		"ADD_ON_FAULT_KIND_RELEASE_NEVER_DEPLOYED": 6,
 	}
 )
 
@@ -1400,16 +1412,18 @@ type AddOnFault struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What has failed.
 	Kind AddOnFaultKind `protobuf:"varint,1,opt,name=kind,proto3,enum=homelab.v1.AddOnFaultKind" json:"kind,omitempty"`
-	// The component's Deployment, or the manifest's name in the Spec.
+	// The component's Deployment, the manifest's name in the Spec, or a HelmChart as NAMESPACE/NAME.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	// Kubernetes' reason. That of a manifest can quote a secret, so no record and no status has it.
 	Reason string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The Node of the component's pod; empty if there is none.
 	Node string `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	// How long the fault must last before it is a problem.
-	Grace         *durationpb.Duration `protobuf:"bytes,5,opt,name=grace,proto3" json:"grace,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Grace *durationpb.Duration `protobuf:"bytes,5,opt,name=grace,proto3" json:"grace,omitempty"`
+	// The namespace of a chart's release; empty for anything else.
+	ReleaseNamespace string `protobuf:"bytes,6,opt,name=release_namespace,json=releaseNamespace,proto3" json:"release_namespace,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *AddOnFault) Reset() {
@@ -1475,6 +1489,13 @@ func (x *AddOnFault) GetGrace() *durationpb.Duration {
 		return x.Grace
 	}
 	return nil
+}
+
+func (x *AddOnFault) GetReleaseNamespace() string {
+	if x != nil {
+		return x.ReleaseNamespace
+	}
+	return ""
 }
 
 // HelmChart is a chart that k3s installs, as it is in the cluster.
@@ -1671,14 +1692,15 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x04down\x18\t \x01(\bR\x04down\x12$\n" +
 	"\x0edown_by_itself\x18\n" +
 	" \x01(\bR\fdownByItself\x12\x16\n" +
-	"\x06claims\x18\v \x03(\tR\x06claims\"\xad\x01\n" +
+	"\x06claims\x18\v \x03(\tR\x06claims\"\xda\x01\n" +
 	"\n" +
 	"AddOnFault\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.homelab.v1.AddOnFaultKindR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04node\x18\x04 \x01(\tR\x04node\x12/\n" +
-	"\x05grace\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05grace\"\xc1\x01\n" +
+	"\x05grace\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\x05grace\x12+\n" +
+	"\x11release_namespace\x18\x06 \x01(\tR\x10releaseNamespace\"\xc1\x01\n" +
 	"\tHelmChart\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1702,12 +1724,15 @@ const file_homelab_v1_workload_proto_rawDesc = "" +
 	"\x16DOWN_CAUSE_ONE_REPLICA\x10\x03\x12\x1a\n" +
 	"\x16DOWN_CAUSE_LOST_VOLUME\x10\x04\x12\x1a\n" +
 	"\x16DOWN_CAUSE_NOT_DRAINED\x10\x05\x12\x1f\n" +
-	"\x1bDOWN_CAUSE_WAITS_FOR_WORKER\x10\x06*\x99\x01\n" +
+	"\x1bDOWN_CAUSE_WAITS_FOR_WORKER\x10\x06*\x94\x02\n" +
 	"\x0eAddOnFaultKind\x12!\n" +
 	"\x1dADD_ON_FAULT_KIND_UNSPECIFIED\x10\x00\x12\x1f\n" +
 	"\x1bADD_ON_FAULT_KIND_NOT_READY\x10\x01\x12#\n" +
 	"\x1fADD_ON_FAULT_KIND_NOT_INSTALLED\x10\x02\x12\x1e\n" +
-	"\x1aADD_ON_FAULT_KIND_REJECTED\x10\x03B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x1aADD_ON_FAULT_KIND_REJECTED\x10\x03\x12$\n" +
+	" ADD_ON_FAULT_KIND_RELEASE_FAILED\x10\x04\x12%\n" +
+	"!ADD_ON_FAULT_KIND_RELEASE_ABORTED\x10\x05\x12,\n" +
+	"(ADD_ON_FAULT_KIND_RELEASE_NEVER_DEPLOYED\x10\x06B5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_workload_proto_rawDescOnce sync.Once

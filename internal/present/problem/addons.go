@@ -2,7 +2,9 @@ package problem
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -11,10 +13,14 @@ import (
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
-// judgeAddOns adds the components of k3s that do not work, and the manifests that Kubernetes rejects.
+// judgeAddOns adds the components of k3s that do not work, the charts that have failed, and the manifests that Kubernetes rejects.
 func (j *judge) judgeAddOns() {
 	outage := j.findOutage()
 	for _, fault := range j.status.GetCluster().GetAddOnFaults() {
+		if fault.GetReleaseNamespace() != "" {
+			j.blame(j.addFailedChart(fault), outage)
+			continue
+		}
 		if fault.GetKind() != homelabv1.AddOnFaultKind_ADD_ON_FAULT_KIND_REJECTED {
 			j.blame(j.addComponent(fault), cmp.Or(outage, j.findCauseOfUnready("kube-system/"+fault.GetName(), fault.GetNode())))
 			continue
@@ -25,6 +31,25 @@ func (j *judge) judgeAddOns() {
 		p.Else = remediation.Edit("k3s.manifests", "", "correct k3s.manifests."+name).Then(remediation.Apply)
 		j.blame(p, outage)
 	}
+}
+
+func (j *judge) addFailedChart(fault *homelabv1.AddOnFault) *Problem {
+	namespace, name, _ := strings.Cut(fault.GetName(), "/")
+	title := "The upgrade of the Helm chart %s has failed"
+	cure := remediation.Edit("k3s.manifests", "", "correct the chart's version or values").Then(remediation.Apply)
+	switch fault.GetKind() {
+	case homelabv1.AddOnFaultKind_ADD_ON_FAULT_KIND_RELEASE_NEVER_DEPLOYED:
+		title = "The installation of the Helm chart %s has failed"
+		cure = remediation.Edit("k3s.manifests", "", "remove the chart from k3s.manifests and apply; add it again, corrected").Then(remediation.Apply)
+	case homelabv1.AddOnFaultKind_ADD_ON_FAULT_KIND_RELEASE_ABORTED:
+		rollback := fmt.Sprintf("run \"helm -n %s rollback %s\", and correct the chart's version or values", fault.GetReleaseNamespace(), name)
+		cure = remediation.Edit("k3s.manifests", "", rollback).Then(remediation.Apply)
+	default:
+	}
+
+	p := j.add(ChartFailed, Subject{Type: Cluster, Name: fault.GetName()}, j.kubectlFix("to see the error", "-n "+namespace+" logs job/helm-install-"+name), title, fault.GetName())
+	p.Else = cure
+	return p
 }
 
 func (j *judge) addComponent(fault *homelabv1.AddOnFault) *Problem {

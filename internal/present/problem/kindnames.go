@@ -137,5 +137,6 @@ const (
 	ComponentDown          Kind = "component-down"
 	ComponentsUnknown      Kind = "components-unknown"
 	ManifestRejected       Kind = "manifest-rejected"
+	ChartFailed            Kind = "chart-failed"
 	ApplicationDown        Kind = "application-down"
 )

@@ -211,6 +211,10 @@ var clusterKinds = []KindInfo{
 		Meaning: "Kubernetes keeps rejecting a manifest in `k3s.manifests`",
 	},
 	{
+		Kind: ChartFailed, Check: CheckCluster, Severity: Warning, Delay: shortDelay,
+		Meaning: "the last Helm release of a chart in `k3s.manifests` has failed",
+	},
+	{
 		// The delay includes the next check, which finds the other applications that have failed at the same time.
 		Kind: ApplicationDown, Check: CheckCluster, Severity: Warning, Delay: 2 * shortDelay,
 		Meaning: "A Deployment or StatefulSet has had no Ready pod for five minutes. If you no longer need it, scale it to zero",

@@ -24,9 +24,10 @@ const (
 )
 
 // deployedKinds are the kinds that a manifest can make here, with their resources. Of an object only its
-// metadata are kept, and the spec of a DaemonSet.
+// metadata are kept, and the spec of a DaemonSet or a chart.
 var deployedKinds = map[string]string{
-	"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims", "DaemonSet": "daemonsets", "HelmChart": "helmcharts",
+	"Namespace": "namespaces", "ConfigMap": "configmaps", "PersistentVolumeClaim": "persistentvolumeclaims", "DaemonSet": "daemonsets",
+	"HelmChart": "helmcharts", "HelmChartConfig": "helmchartconfigs",
 }
 
 // startFlannel leaves the file by which a guest shows that flannel has run since its boot.
@@ -113,12 +114,13 @@ func (s *store) deployManifest(ctx context.Context, addon string, objects []obje
 			for label := range strings.FieldsSeq(d.Meta.Annotations[annoApplied]) {
 				delete(d.Meta.Labels, label)
 			}
-			if o.Kind == "DaemonSet" {
+			if o.Kind == "DaemonSet" || strings.HasPrefix(o.Kind, "HelmChart") {
 				d.Spec = o.Spec
 			}
 			maps.Copy(d.Meta.Labels, o.Meta.Labels)
 			applied := slices.Sorted(maps.Keys(o.Meta.Labels))
-			d.Meta.Annotations = map[string]string{annoOwner: addon, annoApplied: strings.Join(applied, " ")}
+			d.Meta.Annotations = patchMap(d.Meta.Annotations, map[string]*string{annoOwner: &addon, annoApplied: new(strings.Join(applied, " "))})
+			maps.Copy(d.Meta.Annotations, o.Meta.Annotations)
 			return nil
 		})
 		if err != nil {
@@ -159,9 +161,12 @@ func (s *store) dropDeployed(ctx context.Context, key string, o namespaceObject)
 
 // registerDeployedRoutes lets those objects be read, and their labels be changed.
 func (s *server) registerDeployedRoutes(mux *http.ServeMux) {
-	mux.HandleFunc("GET /apis/apps/v1/daemonsets", s.forAdmins("daemonsets", func(r *http.Request) (any, error) {
-		return s.listDeployed(r, "DaemonSet", "/registry/daemonsets/")
-	}))
+	for kind, api := range map[string]string{
+		"DaemonSet": "/apis/apps/v1/", "PersistentVolumeClaim": "/api/v1/", "HelmChart": "/apis/helm.cattle.io/v1/", "HelmChartConfig": "/apis/helm.cattle.io/v1/",
+	} {
+		resource := deployedKinds[kind]
+		mux.HandleFunc("GET "+api+resource, s.forAdmins(resource, func(r *http.Request) (any, error) { return s.listDeployed(r, kind, "/registry/"+resource+"/") }))
+	}
 
 	mux.HandleFunc("GET /apis/k3s.cattle.io/v1/namespaces/kube-system/addons", s.forAdmins("addons", func(r *http.Request) (any, error) {
 		return s.listDeployed(r, "Addon", "/registry/addons/")
@@ -229,9 +234,9 @@ func (s *server) labelDeployed(r *http.Request, resource string) (any, error) {
 // errAlreadyPrinted is returned by a command that has printed its own errors.
 var errAlreadyPrinted = errors.New("told already")
 
-// labelNamed implements "label -f - LABEL", with JSON documents on its standard input. It goes on after an object that
+// labelNamed implements "label -f - LABEL" and the same for annotate, with JSON documents on its standard input. It goes on after an object that
 // is missing.
-func (k *kube) labelNamed(ctx context.Context, w []string) error {
+func (k *kube) labelNamed(ctx context.Context, verb string, w []string) error {
 	if len(w) != 1 || k.file != "-" {
 		return errUnsupported
 	}
@@ -241,6 +246,11 @@ func (k *kube) labelNamed(ctx context.Context, w []string) error {
 		patch.Meta.Labels = map[string]*string{key: &value}
 	} else {
 		patch.Meta.Labels = map[string]*string{strings.TrimSuffix(key, "-"): nil}
+	}
+	done := "labeled"
+	if verb == "annotate" {
+		patch.Meta.Labels, patch.Meta.Annotations = nil, patch.Meta.Labels
+		done = "annotated"
 	}
 
 	var result error
@@ -263,6 +273,6 @@ func (k *kube) labelNamed(ctx context.Context, w []string) error {
 			result = errAlreadyPrinted
 			continue
 		}
-		k.c.Printf("%s/%s labeled\n", strings.ToLower(o.Kind), o.Meta.Name)
+		k.c.Printf("%s/%s %s\n", strings.ToLower(o.Kind), o.Meta.Name, done)
 	}
 }

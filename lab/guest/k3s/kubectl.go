@@ -313,8 +313,8 @@ func (k *kube) run(ctx context.Context, w []string) error {
 	case "delete":
 		return k.delete(ctx, w[1:])
 	case "label", "annotate":
-		if w[0] == "label" && k.file != "" {
-			return k.labelNamed(ctx, w[1:])
+		if k.file != "" {
+			return k.labelNamed(ctx, w[0], w[1:])
 		}
 		return k.label(ctx, w[0], w[1:])
 	case "patch":
