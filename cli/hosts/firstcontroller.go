@@ -117,7 +117,7 @@ func (h *addedHost) firstControllerFolder() (*controllerFolder, error) {
 // --controller.
 func (h *addedHost) setUpController(ctx context.Context) (string, bool, error) {
 	if h.folder == nil && h.conn != nil && h.seen.Controller.Active {
-		if err := h.removeInstalledFolder(ctx); err != nil {
+		if err := removeInstalledFolder(ctx, h.context, h.on, h.seen.ControllerName); err != nil {
 			return "", false, err
 		}
 	}
@@ -171,10 +171,10 @@ func (h *addedHost) setUpFirstController(ctx context.Context) (string, bool, err
 	return fmt.Sprintf("%s, listening on %s", f.name, netip.AddrPortFrom(f.address, client.ControllerPort)), true, os.RemoveAll(f.dir)
 }
 
-// removeInstalledFolder deletes the folder of the controller that runs on this host, which an interrupted command or an earlier
+// removeInstalledFolder deletes the folder of the controller that runs on a host, which an interrupted command or an earlier
 // release has left. Its issuing key has no passphrase, and signs admins like the root key.
-func (h *addedHost) removeInstalledFolder(ctx context.Context) error {
-	dir := filepath.Join(filepath.Dir(h.context.Cert), "controller-"+h.seen.ControllerName)
+func removeInstalledFolder(ctx context.Context, user client.Context, on onhost.Root, controller string) error {
+	dir := filepath.Join(filepath.Dir(user.Cert), "controller-"+controller)
 	key, err := textfile.ReadRaw(filepath.Join(dir, onhost.IssuingKey))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -183,7 +183,7 @@ func (h *addedHost) removeInstalledFolder(ctx context.Context) error {
 		return err
 	}
 
-	if installed, err := h.on.HasControllerFile(ctx, onhost.IssuingKey, key); err != nil || !installed {
+	if installed, err := on.HasControllerFile(ctx, onhost.IssuingKey, key); err != nil || !installed {
 		return err
 	}
 	return os.RemoveAll(dir)

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/cli/onhost"
 	"github.com/homeiac/homelab/cli/onhost/onhosttest"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // The changes that an upgrade and a rollback make on a host.
@@ -267,5 +268,20 @@ func TestUpgradeRefusesAHostWithAnotherName(t *testing.T) {
 	clitest.Fails(t, r.upgrade(t.Context(), nil, "pve2", "--ssh", hosts[2].Target()), "is not pve2: its /etc/homelab/agent.yaml has the name pve3")
 	if did := clitest.ChangesOn(hosts); strings.Join(did, "") != "" {
 		t.Errorf("done: %v", did)
+	}
+}
+
+func TestUpgradeRemovesTheIssuingKeyThatTheHostHas(t *testing.T) {
+	r, hosts := newUpgradeRig(t)
+	hosts[0].Files[onhost.ControllerState+"/"+onhost.IssuingKey] = "installed"
+	folder := r.Path("controller-controller-1")
+	expect.NoError(t, "Mkdir", os.Mkdir(folder, 0o700))
+
+	for _, key := range []string{"another", "installed"} {
+		r.Write("controller-controller-1/"+onhost.IssuingKey, key)
+		clitest.Succeeds(t, r.upgrade(t.Context(), hosts))
+
+		_, err := os.Stat(folder)
+		expect.Equal(t, "the folder with the key "+key+" exists", err == nil, key == "another")
 	}
 }

@@ -14,6 +14,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/phases"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/wait"
@@ -35,6 +36,7 @@ func (s *Service) ListRuns(ctx context.Context, req *controllerv1.ListRunsReques
 	for _, r := range runs {
 		if r.GetState() == store.StateRunning {
 			last, _ := s.Fleet.Store.Events.Last(ctx, r.GetRun()) // the list is useful without it
+			last = hideFileNames(ctx, last, rpc.IsViewer(ctx) && rpc.IsAboutFiles(r))
 			r.Progress = human.Join(": ", last.GetGuest(), human.FirstLine(cmp.Or(last.GetText(), last.GetPhase())))
 		}
 	}
@@ -140,11 +142,12 @@ func (s *Service) listPhases(ctx context.Context, run int64) (numbers []int64, e
 
 // sendRun sends the events of a run, and then its record.
 func (s *Service) sendRun(ctx context.Context, run int64, follow bool, stream controllerv1.ControllerService_FollowRunServer) (*controllerv1.RunRecord, error) {
+	ofFiles := s.hidesTextsOf(ctx, run)
 	record, err := s.Fleet.Store.Events.Follow(ctx, run, follow, func(e *homelabv1.Event) error {
 		if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 			e.Evidence, _ = s.Fleet.Store.Events.Evidence(ctx, e) // the event is useful without it
 		}
-		return stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: e}})
+		return stream.Send(&controllerv1.FollowRunResponse{Part: &controllerv1.FollowRunResponse_Event{Event: hideFileNames(ctx, e, ofFiles)}})
 	})
 	if err != nil {
 		return nil, err

@@ -50,6 +50,9 @@ func (s *Service) Why(ctx context.Context, req *controllerv1.WhyRequest) (*contr
 	}
 
 	for _, e := range history {
+		if e.Run != 0 && s.hidesTextsOf(ctx, e.Run) {
+			e.Text = onlyForAdmins
+		}
 		resp.Entries = append(resp.Entries, &controllerv1.WhyEntry{Time: timestamppb.New(e.At), Kind: e.Kind, Text: e.Text, Run: e.Run})
 	}
 	return resp, nil

@@ -64,6 +64,7 @@ func messageForViewer(m proto.Message) proto.Message {
 	if planned, ok := m.(*controllerv1.PlanResponse); ok && planned.GetPlan() != nil {
 		planned.Plan.Digest = "" // it covers the whole Spec, and so would confirm a guess at a secret
 	}
+	hideFileNames(m.ProtoReflect())
 	rewriteTexts(m.ProtoReflect(), func(s string) bool { return viewerLine(s) == s }, viewerLine)
 	return m
 }
