@@ -504,9 +504,14 @@ func (a *fakeAgent) joinNode(req *agentv1.RunRequest, vm *fakeVM, change func(st
 		return nil
 	}
 
+	token := f.joinToken()
+	if req.GetK3S().GetRole() == homelabv1.Role_ROLE_AGENT {
+		caHash, _, _ := strings.Cut(token, "::")
+		token = caHash + "::" + fakeBootstrapToken
+	}
 	if req.GetK3S().GetClusterInit() {
 		f.inits++
-	} else if string(req.GetToken()) != f.joinToken() || !strings.HasPrefix(req.GetK3S().GetServerUrl(), "https://10.0.0.") {
+	} else if string(req.GetToken()) != token || !strings.HasPrefix(req.GetK3S().GetServerUrl(), "https://10.0.0.") {
 		return errdefs.Errorf(errdefs.ErrRefused, "token or server wrong: %s", req.GetK3S().GetServerUrl())
 	}
 
@@ -517,6 +522,8 @@ func (a *fakeAgent) joinNode(req *agentv1.RunRequest, vm *fakeVM, change func(st
 	vm.k3s = node
 	return nil
 }
+
+const fakeBootstrapToken = "abcdef.0123456789abcdef"
 
 func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
 	a.f.mu.Lock()
@@ -535,7 +542,7 @@ func (a *fakeAgent) Credentials(_ context.Context, req *agentv1.CredentialsReque
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "no server")
 	}
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_BOOTSTRAP_TOKEN {
-		return &agentv1.CredentialsResponse{Secret: []byte("abcdef.0123456789abcdef")}, nil
+		return &agentv1.CredentialsResponse{Secret: []byte(fakeBootstrapToken)}, nil
 	}
 	if req.GetKind() == agentv1.CredentialsKind_CREDENTIALS_KIND_KUBECONFIG {
 		return &agentv1.CredentialsResponse{Secret: []byte(kubeconfig)}, nil

@@ -17,7 +17,7 @@ func TestViewerSeesNoFileNames(t *testing.T) {
 	f.mustExit(3, "volumes test apps/photos --yes")
 	f.mustRun("volumes test apps/photos --accept --yes")
 
-	expect.Contains(t, readAllThatViewersMay(t, f.c.admin), "diagnosis.pdf", "diary.db", "wallet.db")
+	expect.Contains(t, readAllThatViewersMay(t, f.c.client), "diagnosis.pdf", "diary.db", "wallet.db")
 	seen := readAllThatViewersMay(t, f.c.viewer)
 	expect.Absent(t, seen, "diagnosis", "diary", "wallet")
 	expect.Contains(t, seen, "restore files", "swap_files/pve1/worker-1")

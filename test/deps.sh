@@ -105,6 +105,7 @@ fi
 conda actionlint actionlint
 conda etcd etcd
 conda kubernetes-client kubectl
+conda kubernetes-helm helm
 conda kubernetes-server kube-apiserver
 conda seaweedfs weed
 [ "${1:-}" != release-check ] || conda coredns coredns

@@ -60,6 +60,7 @@ func kubectlCalls() []kubectlCall {
 	all := placed.Names(placed.Manifests()[""])
 	present := placed.Names([]k3s.ObjectID{"configmap/db/web"})
 	onlyMissing := func(r result) string { return fmt.Sprint(k3s.OnlyMissing(r.exit, []byte(r.stderr))) }
+	const goneClaim = `{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "gone", "namespace": "db"}}`
 	hard := []string{"gpu=yes:NoSchedule"}
 	soft := []string{"gpu=yes:PreferNoSchedule"}
 	gone := k3s.ObjectRef{Namespace: "db", Name: "gone", UID: "uid"}
@@ -123,6 +124,8 @@ func kubectlCalls() []kubectlCall {
 		{of: "UnprotectScript", script: k3s.UnprotectScript, stdin: present},
 		{of: "UnprotectScript", script: k3s.UnprotectScript, stdin: present},
 		pruned(`""`),
+
+		{of: "KeepClaimsScript", script: k3s.KeepClaimsScript, stdin: goneClaim, fails: true, read: onlyMissing, want: "true"},
 
 		{of: "CreateConfigMap", script: kubectlLine(k3s.CreateConfigMap("before"))},
 		{of: "CreateConfigMap", script: kubectlLine(k3s.CreateConfigMap("before")), fails: true},

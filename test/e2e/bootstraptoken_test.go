@@ -97,7 +97,7 @@ func TestWorkerNeverGetsTheServerToken(t *testing.T) {
 	})
 
 	id := l.bootstrapTokenOf("k3s-2")
-	serverToken := l.output("k3s-1", "cat "+k3s.ServerToken)
+	serverToken := strings.TrimSpace(l.output("k3s-1", "cat "+k3s.ServerToken))
 	for name, token := range map[string]string{
 		"an altered file":                       "something-else",
 		"the server token":                      serverToken,

@@ -33,6 +33,7 @@ func TestQuickStart(t *testing.T) {
 		{"reboot", underWrites((*cluster).rebootOnlyHost)},
 		{"restore", underWrites((*cluster).restoreDeletedIngress)},
 		{"token", (*cluster).renewBootstrapToken},
+		{"rotation", (*cluster).withholdServerToken},
 		{"faults", (*cluster).crashPodsAndFillDisk},
 		{"files", (*cluster).restoreFileAndClaim},
 		{"deleted-claim", (*cluster).recoverDeletedClaim},

@@ -2,7 +2,12 @@
 
 package kubernetes
 
-import "github.com/homeiac/homelab/test/expect"
+import (
+	"crypto/rand"
+	"strings"
+
+	"github.com/homeiac/homelab/test/expect"
+)
 
 // renewBootstrapToken restores a snapshot that lacks the worker's token, and then deletes the new token under the running worker.
 func (c *cluster) renewBootstrapToken() {
@@ -25,4 +30,24 @@ func (c *cluster) renewBootstrapToken() {
 	c.hlctl(0, "apply -f homelab.yaml --yes")
 	mustHaveNewToken()
 	restartWorker()
+}
+
+// withholdServerToken lets the worker rejoin, and rotates the server token while the worker has it, as after an earlier release.
+func (c *cluster) withholdServerToken() {
+	mustHaveBootstrapToken := func() {
+		c.mustInGuest(onlyWorker, `grep -qE '::[a-z0-9]{6}\.[a-z0-9]{16}$' /etc/rancher/k3s/token && ! grep -rq ::server: /etc/rancher`)
+	}
+
+	mustHaveBootstrapToken()
+	c.hlctl(0, "k3s rejoin "+onlyWorker+" --yes")
+	mustHaveBootstrapToken()
+
+	serverToken := strings.TrimSpace(c.mustInGuest(onlyServer, "cat /var/lib/rancher/k3s/server/token"))
+	c.mustInGuest(onlyWorker, "echo "+serverToken+" >/etc/rancher/k3s/token")
+	c.mustInGuest(onlyServer, "k3s token rotate --new-token="+rand.Text())
+	c.hlctl(0, "apply -f homelab.yaml --yes")
+	mustHaveBootstrapToken()
+
+	c.mustInGuest(onlyWorker, "timeout 120 systemctl restart k3s-agent")
+	c.kubectl("wait --timeout=2m --for=condition=Ready nodes --all")
 }

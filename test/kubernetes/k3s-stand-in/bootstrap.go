@@ -6,12 +6,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/etcdserver"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
+	"go.uber.org/zap"
 )
 
 const passwdFile = serverDir + "/cred/passwd"
@@ -65,4 +67,39 @@ func reconcilePasswd(ctx context.Context, etcd *etcdserver.EtcdServer, c config)
 		return errors.New(passwdFile + " newer than datastore and could cause a cluster outage")
 	}
 	return writeFileAtomically(passwdFile, c.passwdText())
+}
+
+// rotateToken is k3s token rotate. It changes the copy in etcd and this server's own files, and no token file of the configuration.
+func rotateToken(ctx context.Context, old config, password string) error {
+	secure, err := etcdTLS.ClientConfig()
+	if err != nil {
+		return err
+	}
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"https://127.0.0.1:2379"}, TLS: secure, Logger: zap.NewNop()})
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	ca, err := loadAuthority()
+	if err != nil {
+		return err
+	}
+
+	next := old
+	next.password = password
+	if old.agentPassword == old.password {
+		next.agentPassword = password
+	}
+	text, err := json.Marshal(bootstrapData{CA: ca, Passwd: next.passwdText(), Saved: time.Now()})
+	if err != nil {
+		return err
+	}
+
+	if _, err := client.Txn(ctx).Then(clientv3.OpDelete(old.bootstrapKey()), clientv3.OpPut(next.bootstrapKey(), string(text))).Commit(); err != nil {
+		return err
+	}
+	return errors.Join(
+		writeFileAtomically(passwdFile, next.passwdText()),
+		writeFileAtomically(serverDir+"/token", fmt.Sprintf("K10%s::server:%s\n", hash(ca.Cert), password)),
+	)
 }

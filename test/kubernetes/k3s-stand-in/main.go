@@ -52,6 +52,8 @@ func run(ctx context.Context, args []string) error {
 		return runNode(ctx, c, (*nodeProcess).startServer)
 	case args[0] == "agent":
 		return runNode(ctx, c, (*nodeProcess).startAgent)
+	case args[0] == "token" && len(args) > 1 && args[1] == "rotate":
+		return rotateToken(ctx, c, parseFlags(args[2:]).last("new-token"))
 	case args[0] == "proxy":
 		return runNode(ctx, c, (*nodeProcess).startProxyOnly)
 	}
