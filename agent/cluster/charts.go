@@ -153,7 +153,7 @@ func (u *k3sUpdate) prepareCharts(ctx context.Context, req *agentv1.RunRequest) 
 		return err
 	}
 
-	if err := prepareManifests(ctx, u.k3sUnit, req, u.heldManifests); err != nil || len(unpinned) == 0 || !action.Upgrades(changes) {
+	if err := prepareManifests(ctx, u.k3sUnit, req, u.heldManifests...); err != nil || len(unpinned) == 0 || !action.Upgrades(changes) {
 		return err
 	}
 	return u.deployPins(ctx, wanted)

@@ -88,7 +88,7 @@ func manifestLosses(ctx context.Context, u *k3sUnit, want *homelabv1.K3SWant, he
 
 // prepareManifests ensures that an update's new manifests delete exactly the objects that the plan
 // named. It must run before any file is written.
-func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest, held []string) error {
+func prepareManifests(ctx context.Context, u *k3sUnit, req *agentv1.RunRequest, held ...string) error {
 	placed, l, err := manifestLosses(ctx, u, req.GetK3S(), held...)
 	if err != nil {
 		return err
