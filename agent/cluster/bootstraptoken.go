@@ -130,7 +130,7 @@ func (j *joiner) renewWorkerToken(ctx context.Context) error {
 		return nil
 	}
 	own, err := j.sh.Run(ctx, k3s.ReadFileScript(k3s.TokenPath), nil)
-	if err != nil || strings.TrimSpace(string(own.Stdout)) == j.token.Reveal() {
+	if err != nil || strings.TrimSpace(string(own.Stdout)) == strings.TrimSpace(j.token.Reveal()) {
 		return err
 	}
 

@@ -13,6 +13,7 @@ import (
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/lab/pve/node"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 // moveFixture is a host with guest 201, its placeholder 203, and a disk that is moved between them.
@@ -187,4 +188,19 @@ func TestVolumeIsNotTakenForMovedDiskWithoutProof(t *testing.T) {
 			t.Errorf("%s, after the way out: setting = %q, want the prefix %q", name, got, want)
 		}
 	}
+}
+
+func TestLineOfABorrowedDiskMovesAlsoAfterAnInterruption(t *testing.T) {
+	w := newMoveFixture(t, "local-lvm", "scsi5")
+	w.qm("create", "300", "--scsi0", "local-lvm:0.0625")
+	w.slot = "sata1"
+	w.qm("set", "201", "--sata1", "local-lvm:vm-300-disk-0,backup=0")
+	line := w.slotLine(w.guest)
+
+	expect.NoError(t, "the move to the placeholder VM", w.move(w.guest, w.placeholder))
+	expect.DeepEqual(t, "the lines", []string{w.slotLine(w.guest), w.slotLine(w.placeholder)}, []string{"", line})
+
+	w.qm("set", "201", "--sata1", "local-lvm:vm-300-disk-0,backup=0") // as after a kill between the two calls
+	expect.NoError(t, "the move back", w.move(w.placeholder, w.guest))
+	expect.DeepEqual(t, "the lines", []string{w.slotLine(w.guest), w.slotLine(w.placeholder)}, []string{line, ""})
 }
