@@ -2,6 +2,7 @@ package controller
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -81,9 +82,12 @@ func TestOneApplyTriesEachRepairUntilOneHelps(t *testing.T) {
 func TestRepairDestroysNothingThatItsPlanDidNotName(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	c := newAppliedCluster(t, f)
+	withoutDataDisk := regexp.MustCompile(`(?m)^ *dataDisks:.*\n`).ReplaceAll(specWithRepairPolicy(), nil)
+	c := f.startController()
+	c.apply(t.Context(), withoutDataDisk, "", true).mustComplete(t)
+	f.withLock(func() { f.steps = nil })
 	f.hangsUntil("destroy")
-	p, req := c.planAndConfirm(t, specWithRepairPolicy(), nil)
+	p, req := c.planAndConfirm(t, withoutDataDisk, nil)
 	if !slices.ContainsFunc(p.GetNext().GetPreview().GetSteps(), func(s *homelabv1.Step) bool { return s.GetDestroys() && s.GetKept() != nil }) {
 		t.Fatalf("the plan does not promise to keep the disk: %v", p.GetNext())
 	}

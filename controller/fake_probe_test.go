@@ -13,6 +13,7 @@ func (f *fakeFleet) probeGuest(vm *fakeVM, cluster bool) *homelabv1.GuestLook {
 		Identity: vm.id, At: timestamppb.New(f.clock.now()), Ssh: boolFact(vm.booted), GuestAgent: boolFact(vm.booted), Hostname: vm.name,
 		CloudInit: boolFact(vm.booted), Booted: boolFact(vm.booted),
 		K3S: &homelabv1.K3SLook{
+			System: &homelabv1.GuestSystem{},
 			Looked: boolFact(vm.booted), ServerActive: boolFact(server), ServerData: boolFact(server),
 			AgentActive: boolFact(vm.k3s != "" && !server), AgentData: boolFact(vm.k3s != ""),
 		},

@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/pve/loss"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // A plan is as old as the steps that ran before. So the controller observes again just before it sends a step that
@@ -263,7 +264,12 @@ func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) bloc
 		l.Claims = claims
 	}
 
-	if more := loss.Unlisted(destroy.GetLoss(), l); more != "" {
+	more := loss.Unlisted(destroy.GetLoss(), l)
+	op := st.Desired.Operation
+	if late := xslices.Without(g.Disks().Unnamed(), func(slot string) bool { return slices.Contains(moved, slot) }); len(late) > 0 && (op == nil || !op.DataDisks) {
+		more = cmp.Or(more, "disk "+strings.Join(late, ", ")) // a disk of the host is no loss, but would not return
+	}
+	if more != "" {
 		return blocker.Refused(fmt.Sprintf("VM %d now contains data that the plan did not list: %s", g.VMID, more)).With(
 			waitFix("the VM was not destroyed; run the same command again for a new plan"))
 	}
