@@ -208,7 +208,9 @@ func (s *placeholders) tagUnnamedDisks(ctx context.Context, req *agentv1.RunRequ
 		return nil
 	}
 
-	request := &driverv1.UpdateRequest{Identity: req.GetHolder(), Hardware: &homelabv1.Hardware{Tags: tags}, Settings: []string{"tags"}, Deadline: step.Remaining(ctx)}
+	request := &driverv1.UpdateRequest{
+		Identity: req.GetHolder(), Hardware: &homelabv1.Hardware{Tags: tags}, Settings: []string{"tags"}, Deadline: step.Remaining(ctx),
+	}
 	if _, err := step.ChangeVM(ctx, s.driver.Update, request, e); err != nil {
 		return fmt.Errorf("placeholder VM %d: %w", req.GetHolder().GetVmid(), err)
 	}

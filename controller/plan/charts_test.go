@@ -9,7 +9,8 @@ import (
 )
 
 func chartWith(spec string) map[string]string {
-	return map[string]string{"app": "{apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: photos, namespace: apps}, spec: {repo: r, chart: a, " + spec + "}}"}
+	const head = "apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: photos, namespace: apps}"
+	return map[string]string{"app": "{" + head + ", spec: {repo: r, chart: a, " + spec + "}}"}
 }
 
 func TestUpgradeDependsOnTheCharts(t *testing.T) {
@@ -23,7 +24,9 @@ func TestUpgradeDependsOnTheCharts(t *testing.T) {
 		unknown, says string
 		upgrades      bool
 	}{
-		"ours is pinned": {manifests: chartWith("version: 1.2.3"), seen: &homelabv1.HelmChart{Namespace: "apps", Name: "photos", Uninstalls: true, HasClaims: true}, upgrades: true},
+		"ours is pinned": {
+			manifests: chartWith("version: 1.2.3"), seen: &homelabv1.HelmChart{Namespace: "apps", Name: "photos", Uninstalls: true, HasClaims: true}, upgrades: true,
+		},
 		"ours is unpinned": {
 			manifests: chartWith(""), seen: &homelabv1.HelmChart{Namespace: "apps", Name: "photos", InstalledVersion: "1.2.3"}, says: `set "version: 1.2.3"`,
 		},

@@ -47,7 +47,8 @@ const (
 const BootstrapTokensOff = "enable-bootstrap-token-auth=false"
 
 // FindBootstrapTokensOffScript succeeds if a server's configuration or unit has that argument.
-const FindBootstrapTokensOffScript = "cat " + ConfigPath + " " + ConfigPath + ".d/* /etc/systemd/system/k3s*.service 2>/dev/null | grep -q " + BootstrapTokensOff
+const FindBootstrapTokensOffScript = "cat " + ConfigPath + " " + ConfigPath + ".d/* /etc/systemd/system/k3s*.service 2>/dev/null" +
+	" | grep -q " + BootstrapTokensOff
 
 // workerTokenManifest is the Secret that k3s token create --ttl 0 makes, with our label.
 const workerTokenManifest = `apiVersion: v1

@@ -35,12 +35,16 @@ func TestChartFromARepositoryNeedsAnExactVersion(t *testing.T) {
 }
 
 func TestGuardGivesPinnedChartsAPolicy(t *testing.T) {
-	const config = configHead + "spec: {valuesContent: x}\n"
+	const (
+		config = configHead + "spec: {valuesContent: x}\n"
+		json   = `{"apiVersion": "helm.cattle.io\/v1", "kind": "HelmChart", "metadata": {"name": "a"}, "spec": {"chartContent": "x"}}`
+		list   = "{kind: HelmChartList, apiVersion: helm.cattle.io/v1, items: [{metadata: {name: a}, spec: &s {chartContent: x}}, {metadata: {name: b}, spec: *s}]}"
+	)
 	for name, tc := range map[string]struct{ text, otherFile, want string }{
 		"a block":            {text: chartHead + pinnedSpec, want: "retry"},
 		"Windows line ends":  {text: strings.ReplaceAll(chartHead+pinnedSpec, "\n", "\r\n"), want: "retry"},
-		"JSON":               {text: `{"apiVersion": "helm.cattle.io\/v1", "kind": "HelmChart", "metadata": {"name": "a"}, "spec": {"chartContent": "x"}}`, want: "retry"},
-		"a list":             {text: "{kind: HelmChartList, apiVersion: helm.cattle.io/v1, items: [{metadata: {name: a}, spec: &s {chartContent: x}}, {metadata: {name: b}, spec: *s}]}", want: "retry retry"},
+		"JSON":               {text: json, want: "retry"},
+		"a list":             {text: list, want: "retry retry"},
 		"a merge":            {text: chartHead + "x: &base {chartContent: x}\nspec:\n  <<: *base\n", want: "retry"},
 		"an empty policy":    {text: chartHead + pinnedSpec + "  failurePolicy:\n", want: "retry"},
 		"an empty string":    {text: chartHead + pinnedSpec + "  failurePolicy: ''\n", want: "retry"},
@@ -72,7 +76,9 @@ func TestManifestThatWasPlacedWithoutAPolicyIsOutdated(t *testing.T) {
 }
 
 func TestRetryNeedsARecentK3s(t *testing.T) {
-	for version, want := range map[string]bool{"v1.33.13": false, "v1.34.10": true, "v1.35.6": false, "v1.36.2": false, "v1.36.3": true, "v1.37.0": true, "": false} {
+	for version, want := range map[string]bool{
+		"v1.33.13": false, "v1.34.10": true, "v1.35.6": false, "v1.36.2": false, "v1.36.3": true, "v1.37.0": true, "": false,
+	} {
 		expect.Equal(t, version, KnowsRetry(version+"+k3s1"), want)
 	}
 }

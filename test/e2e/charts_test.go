@@ -14,7 +14,8 @@ import (
 
 // chartManifest returns a HelmChart with more keys in its spec.
 func chartManifest(name, more string) string {
-	const chart = "{apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: %s, namespace: kube-system}, spec: {repo: 'https://charts.example.invalid', chart: a, %s}}\n"
+	const chart = "{apiVersion: helm.cattle.io/v1, kind: HelmChart, metadata: {name: %s, namespace: kube-system}, " +
+		"spec: {repo: 'https://charts.example.invalid', chart: a, %s}}\n"
 	return fmt.Sprintf(chart, name, more)
 }
 
@@ -70,7 +71,8 @@ func TestChartsAreNeverUninstalledAndNeverJump(t *testing.T) {
 	})
 
 	l.stage("a failed release is a problem", func(l *lab) {
-		const secret = `{apiVersion: v1, kind: Secret, metadata: {name: sh.helm.release.v1.%[1]s.v1, namespace: kube-system, labels: {owner: helm, name: %[1]s, status: failed, version: "1"}}}`
+		const secret = `{apiVersion: v1, kind: Secret, metadata: {name: sh.helm.release.v1.%[1]s.v1, namespace: kube-system, ` +
+			`labels: {owner: helm, name: %[1]s, status: failed, version: "1"}}}`
 		for _, release := range []string{"photos", "wiki"} {
 			l.inGuest("k3s-1", "echo "+sh.Quote(fmt.Sprintf(secret, release))+" | k3s kubectl create -f -")
 		}

@@ -266,7 +266,8 @@ func RecheckLoss(st *assess.State, destroy *homelabv1.Step, moved []string) bloc
 
 	more := loss.Unlisted(destroy.GetLoss(), l)
 	op := st.Desired.Operation
-	if late := xslices.Without(g.Disks().Unnamed(), func(slot string) bool { return slices.Contains(moved, slot) }); len(late) > 0 && (op == nil || !op.DataDisks) {
+	late := xslices.Without(g.Disks().Unnamed(), func(slot string) bool { return slices.Contains(moved, slot) })
+	if len(late) > 0 && (op == nil || !op.DataDisks) {
 		more = cmp.Or(more, "disk "+strings.Join(late, ", ")) // a disk of the host is no loss, but would not return
 	}
 	if more != "" {

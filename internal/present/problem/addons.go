@@ -47,7 +47,8 @@ func (j *judge) addFailedChart(fault *homelabv1.AddOnFault) *Problem {
 	default:
 	}
 
-	p := j.add(ChartFailed, Subject{Type: Cluster, Name: fault.GetName()}, j.kubectlFix("to see the error", "-n "+namespace+" logs job/helm-install-"+name), title, fault.GetName())
+	showLog := j.kubectlFix("to see the error", "-n "+namespace+" logs job/helm-install-"+name)
+	p := j.add(ChartFailed, Subject{Type: Cluster, Name: fault.GetName()}, showLog, title, fault.GetName())
 	p.Else = cure
 	return p
 }
