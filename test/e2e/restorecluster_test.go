@@ -75,7 +75,7 @@ func restoreChecksFirst(l *lab) {
 	flip("pve2", ".token", inPassword)
 
 	otherRange := l.writeEditedSpec(l.spec, withK3sKeys(doc{"config": doc{"service-cidr": "10.51.0.0/16"}}))
-	l.mustReport(l.mustDo(3, append(restoreBefore, "-f", otherRange)...), "remove k3s.config.service-cidr")
+	l.mustSay(l.hlctl(append(restoreBefore, "-f", otherRange, "--yes")...), 1, "remove k3s.config.service-cidr")
 
 	withoutBinary := l.writeEditedSpec(l.spec, withK3sKeys(doc{"version": nextK3sPatch}))
 	l.mustReport(l.mustDo(3, append(restoreBefore, "-f", withoutBinary)...), "k3s.source.binary")
