@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/plantest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -19,6 +20,10 @@ func TestConnectedCopyOfAGuestIsAProblem(t *testing.T) {
 		"starts at boot": {func(*plantest.World, *plantest.VM) {}, startsAtBoot},
 		"runs": {func(_ *plantest.World, vm *plantest.VM) {
 			vm.OnBoot = false
+			vm.Power = homelabv1.Power_POWER_RUNNING
+		}, runs},
+		"is retired, under an earlier name, and runs": {func(w *plantest.World, vm *plantest.VM) {
+			vm.Mark = w.Mark(mark.RetiredName("earlier"), 150, vm.UUID, 1)
 			vm.Power = homelabv1.Power_POWER_RUNNING
 		}, runs},
 		"stays off":     {func(_ *plantest.World, vm *plantest.VM) { vm.OnBoot = false }, ""},

@@ -20,8 +20,7 @@ var losses = []disaster{
 		d.mustSay(d.recoverOverSSH("--no-backup"), 0, "hlctl apply -f homelab.yaml")
 		d.mustSay(d.typeCommand("apply", "-f", "homelab.yaml"), 0, "3 guests to restore", "scsi2 is excluded", "if that is damaged",
 			filepath.Base(damaged)+" is damaged")
-		expect.Absent(d.t, strings.Join(d.protectedArchives(), " "), damaged)
-		expect.Equal(d.t, "protected archives", len(d.protectedArchives()), 3)
+		expect.None(d.t, "protected archives", d.protectedArchives())
 
 		d.mustAnswer("docker", "cat "+dockerFile, "secrets")
 		expect.Absent(d.t, d.shellOutput("worker-1", "ls /srv/media"), "film")

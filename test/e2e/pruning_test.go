@@ -70,7 +70,7 @@ func TestPruningOfFortyNights(t *testing.T) {
 		n.hlctl("volumes")
 		n.eventually("status reports the failed pruning", func() (bool, string) {
 			out := n.hlctl("status").String()
-			return strings.Contains(out, "Old archives on nas could not be deleted"), out
+			return strings.Contains(out, "Archives could not be pruned or held"), out
 		})
 
 		n.fault("no-delete", "pve1/nas", "off")
@@ -97,18 +97,19 @@ func TestPruningOfFortyNights(t *testing.T) {
 		n.mustSay(n.hlctl("volumes"), 0)
 
 		expect.Equal(n.t, "archives before the apply", len(n.archives()), 19)
-		n.mustSay(n.hlctl("apply", "-f", n.spec, "--yes"), 0, "will delete these archives")
+		n.mustSay(n.hlctl("apply", "-f", n.spec, "--yes"), 0, "homelab deletes")
 		n.awaitListedNights(0, 1, 2, 3)
 	})
-	stage("a manual backup is protected, and doctor has no warning", func() {
+	stage("a manual backup is held without the flag, and doctor has no warning", func() {
 		n.mustSay(n.hlctl("backup", "create", "nobody"), 1, "is not a guest")
 		n.mustSay(n.hlctl("backup", "create", "web"), 0)
 		manual := slices.Max(n.archives())
-		expect.Equal(n.t, "the manual archive is protected", n.has(manual+".protected"), true)
+		expect.Equal(n.t, "the manual archive is protected", n.has(manual+".protected"), false)
+		expect.Contains(n.t, n.read(manual+".notes"), "homelab-manual-")
 
 		n.mustSay(n.hlctl("doctor"), 0, "never prunes 6 archives")
 	})
-	stage("the newest archive of a lost VM is protected", func() {
+	stage("the newest archive of a lost VM is held", func() {
 		n.applySpec(func(d doc) {
 			d["heal"] = "off"
 			d["guests"] = doc{"web": doc{"host": "pve1", "vmid": 201}}
@@ -119,9 +120,9 @@ func TestPruningOfFortyNights(t *testing.T) {
 		n.onHost("pve1", "qm stop 201")
 		n.onHost("pve1", "qm destroy 201")
 		newest := slices.Max(n.archives())
-		n.eventually("the archive is protected", func() (bool, string) {
+		n.eventually("the archive is held", func() (bool, string) {
 			out := n.hlctl("volumes").String()
-			return n.has(newest + ".protected"), out
+			return strings.Contains(n.read(newest+".notes"), "homelab-before-loss"), out
 		})
 	})
 }

@@ -128,16 +128,20 @@ func (j *BackupJob) checkLowering(st *State) {
 		former, known = st.lastRetention()
 	}
 	l := Lowering{To: backupjob.ParseRetention(j.Record.Retention), Keeping: former.Option()}
-	if l.To.Limit() == 0 || (known && l.To.Covers(former)) {
+	isLower := !known || !l.To.Covers(former)
+	if l.To.Limit() == 0 || (!isLower && !st.Desired.Recovered) {
 		return
 	}
 
 	for _, own := range j.OwnArchives(st) {
+		if !isLower { // a recovery has suspended the pruning, so the plan names what has piled up
+			l.Deletes = append(l.Deletes, volumeIDs(own.Surplus(st.Now.Location(), l.To))...)
+			continue
+		}
+
 		surplusBefore := former.Surplus(own.Counted, st.Now.Location())
 		deletes := xslices.Without(own.Surplus(st.Now.Location(), l.To), func(a *homelabv1.Archive) bool { return slices.Contains(surplusBefore, a) })
-		for _, a := range deletes {
-			l.Deletes = append(l.Deletes, a.GetVolid())
-		}
+		l.Deletes = append(l.Deletes, volumeIDs(deletes)...)
 
 		mayHaveArchives := (known || st.Desired.Recovered) && st.Desired.Guests[own.Guest.Name].UUID != ""
 		isUnknown := mayHaveArchives && st.Now.Sub(own.Listed) > freshListing
@@ -154,6 +158,13 @@ func (j *BackupJob) checkLowering(st *State) {
 		j.Record.Retention = j.spellRetention(former)
 		j.Record.Unconfirmed = !known
 	}
+}
+
+func volumeIDs(archives []*homelabv1.Archive) (volids []string) {
+	for _, a := range archives {
+		volids = append(volids, a.GetVolid())
+	}
+	return volids
 }
 
 // convertsArchive reports whether an archive gets the job's tag, because Proxmox has pruned it for the job of d8e9ef2 so far.
