@@ -563,17 +563,14 @@ type RunRequest struct {
 	// in etcd: a learner, or a member that never started. It finds them by name and peer address.
 	// With ACTION_FETCH, the step fetches a file of that release (image), or copies the release into a guest (want).
 	K3S *v1.K3SWant `protobuf:"bytes,6,opt,name=k3s,proto3" json:"k3s,omitempty"`
-	// The join token; for join, and after a rotation for update and snapshot.
+	// The join token, which for a worker is never the server token; for join, and after a rotation for update and snapshot.
 	// Secret: it is never logged. It is written only into a file in the guest that root alone
 	// can read.
 	Token []byte `protobuf:"bytes,7,opt,name=token,proto3" json:"token,omitempty"`
 	// CredentialsResponse.agent_token of the server that token is from; for join and update. For restore, the token to use
 	// if the snapshot has no record of one. Secret.
 	AgentToken []byte `protobuf:"bytes,490,opt,name=agent_token,json=agentToken,proto3" json:"agent_token,omitempty"`
-	// The full token that a worker gets instead of the server token; for join and update. Empty if the cluster has an agent
-	// token. Secret.
-	BootstrapToken []byte `protobuf:"bytes,1180,opt,name=bootstrap_token,json=bootstrapToken,proto3" json:"bootstrap_token,omitempty"`
-	// CredentialsResponse.refusal, if that is why bootstrap_token is empty.
+	// CredentialsResponse.refusal, if that is why a worker gets no token.
 	BootstrapRefusal string `protobuf:"bytes,1181,opt,name=bootstrap_refusal,json=bootstrapRefusal,proto3" json:"bootstrap_refusal,omitempty"`
 	// The healthy server guest on this host that the step works through; for snapshot, drain and leave.
 	Through *v1.GuestWant `protobuf:"bytes,8,opt,name=through,proto3" json:"through,omitempty"`
@@ -748,13 +745,6 @@ func (x *RunRequest) GetToken() []byte {
 func (x *RunRequest) GetAgentToken() []byte {
 	if x != nil {
 		return x.AgentToken
-	}
-	return nil
-}
-
-func (x *RunRequest) GetBootstrapToken() []byte {
-	if x != nil {
-		return x.BootstrapToken
 	}
 	return nil
 }
@@ -4475,7 +4465,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\x8d\x11\n" +
+	"\x0fPrepareResponse\"\xf7\x10\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -4486,8 +4476,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03k3s\x18\x06 \x01(\v2\x13.homelab.v1.K3sWantR\x03k3s\x12\x19\n" +
 	"\x05token\x18\a \x01(\fB\x03\x80\x01\x01R\x05token\x12%\n" +
 	"\vagent_token\x18\xea\x03 \x01(\fB\x03\x80\x01\x01R\n" +
-	"agentToken\x12-\n" +
-	"\x0fbootstrap_token\x18\x9c\t \x01(\fB\x03\x80\x01\x01R\x0ebootstrapToken\x12,\n" +
+	"agentToken\x12,\n" +
 	"\x11bootstrap_refusal\x18\x9d\t \x01(\tR\x10bootstrapRefusal\x12/\n" +
 	"\athrough\x18\b \x01(\v2\x15.homelab.v1.GuestWantR\athrough\x12-\n" +
 	"\x06member\x18\t \x01(\v2\x15.homelab.v1.MemberRefR\x06member\x12,\n" +
@@ -4535,7 +4524,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x11collects_evidence\x18\xa2\a \x01(\bR\x10collectsEvidence\x12(\n" +
 	"\x0frecords_console\x18\xa3\a \x01(\bR\x0erecordsConsole\x12&\n" +
 	"\x0eauthorizes_key\x18\xb8\b \x01(\tR\rauthorizesKey\x122\n" +
-	"\x14awaits_authorization\x18\xb9\b \x01(\bR\x13awaitsAuthorizationJ\x04\bR\x10SR\rlists_deletes\"9\n" +
+	"\x14awaits_authorization\x18\xb9\b \x01(\bR\x13awaitsAuthorizationJ\x06\b\x9c\t\x10\x9d\tJ\x04\bR\x10SR\x0fbootstrap_tokenR\rlists_deletes\"9\n" +
 	"\tImagePeer\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\"Q\n" +
