@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
@@ -99,7 +100,7 @@ func updateWithFault(t *testing.T, fault updateFault, phase hostUpdatePhase) *fa
 		u.c = u.f.startController()
 		return u
 	}
-	u.claimedSuccess = o.err == nil && u.c.listRuns(t)[0].GetState() == store.StateDone
+	u.claimedSuccess = o.err == nil && engine.FinalState(o.summary) == store.StateDone
 	return u
 }
 
