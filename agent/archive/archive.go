@@ -35,6 +35,8 @@ type Location struct {
 type Options struct {
 	// Verify reads and checks a whole file even if it has an index. On a Backup Server, OpenDisk reads the whole disk.
 	Verify bool
+	// KeepsOtherIndex keeps an existing index from displacing that of the archive last used, which the caller may need next.
+	KeepsOtherIndex bool
 	// BytesPerSecond limits the reading of a whole file or disk. 0 means no limit.
 	BytesPerSecond int64
 	// Progress is called often while a whole file or disk is read. It may be nil.

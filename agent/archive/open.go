@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -26,9 +27,10 @@ func (s *Store) openFile(ctx context.Context, at Location, options Options) (*pi
 
 	switch extension := filepath.Ext(at.Path); extension {
 	case ".vma", ".zst":
-		if options.Verify || !r.findIndex(ctx, at.Volid) {
-			err = r.indexInPlace(ctx, extension == ".zst", options)
+		if !options.Verify && r.findIndex(ctx, at, options) {
+			break
 		}
+		err = r.indexInPlace(ctx, extension == ".zst", options)
 		if errors.Is(err, vma.ErrNotSeekable) {
 			err = r.unpack(ctx, options)
 		} else if err == nil && r.indexFile.folder == s.Dir {
@@ -48,19 +50,17 @@ func (s *Store) openFile(ctx context.Context, at Location, options Options) (*pi
 }
 
 // findIndex loads a stored index. It deletes one that is damaged or outdated.
-func (r *pieceReader) findIndex(ctx context.Context, volid string) bool {
-	_ = r.store.remove(func(e entry) bool { // an index that cannot be deleted is replaced or ignored
-		if e.volid != volid || r.index != nil {
-			return false
-		}
-		f, err := openArchiveFile(ctx, e.path)
-		if err == nil {
-			f.opened = nil // each use changes its time
-			err = r.loadIndex(ctx, f)
-		}
-		return err != nil && ctx.Err() == nil
-	})
-	return r.index != nil
+func (r *pieceReader) findIndex(ctx context.Context, at Location, options Options) bool {
+	f, info, err := r.store.openIndex(at, options)
+	if err != nil {
+		return false
+	}
+
+	err = r.loadIndex(ctx, f)
+	if err != nil && ctx.Err() == nil {
+		_ = r.store.remove(func(e entry) bool { return os.SameFile(e.info, info) }) // an index that cannot be deleted is replaced
+	}
+	return err == nil
 }
 
 // loadIndex makes f the reader's index, or closes it.

@@ -23,14 +23,14 @@ type Store struct {
 	Root string
 
 	statfs func(string, *unix.Statfs_t) error // replaces unix.Statfs in tests
-	mu     sync.Mutex                         // for changes to the names in Dir
+	mu     sync.Mutex                         // is held from each listing of Dir until the changes that depend on it
 }
 
 // An index is named ROLE,VOLID. Each guest has two roles, each with one index: the archive last verified, and the one last used.
 // An index with both roles has two hard links.
 type entry struct {
 	path, role, volid string
-	usedAt            time.Time
+	info              fs.FileInfo // its time is that of the last use
 }
 
 func roleOf(at Location, options Options) string {
@@ -52,15 +52,18 @@ func (s *Store) list() ([]entry, error) {
 		role, escaped, isIndex := strings.Cut(f.Name(), ",")
 		volid, nameErr := url.PathUnescape(escaped)
 		if info, err := f.Info(); err == nil && isIndex && nameErr == nil {
-			entries = append(entries, entry{filepath.Join(s.Dir, f.Name()), role, volid, info.ModTime()})
+			entries = append(entries, entry{filepath.Join(s.Dir, f.Name()), role, volid, info})
 		}
 	}
-	slices.SortFunc(entries, func(a, b entry) int { return a.usedAt.Compare(b.usedAt) })
+	slices.SortFunc(entries, func(a, b entry) int { return a.info.ModTime().Compare(b.info.ModTime()) })
 	return entries, nil
 }
 
 // IsIndexed reports whether an archive has an index. It does not access the archive, so the index may be outdated.
 func (s *Store) IsIndexed(volid string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	entries, _ := s.list() // an index that cannot be listed cannot be used
 	return slices.ContainsFunc(entries, func(e entry) bool { return e.volid == volid })
 }
@@ -72,6 +75,12 @@ func (s *Store) Forget(isGone func(volid string) bool) error {
 
 // remove deletes the indexes that match, in the order of list. An open archive can still read its index.
 func (s *Store) remove(matches func(entry) bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.removeLocked(matches)
+}
+
+func (s *Store) removeLocked(matches func(entry) bool) error {
 	entries, err := s.list()
 	if err != nil {
 		return err
@@ -110,13 +119,40 @@ func (s *Store) createIndex(expected int64) (*file, error) {
 	return &file{os: f, folder: s.Dir, checkRoom: s.makeRoom}, nil
 }
 
+// openIndex opens an archive's index, and gives it its role at once. Linux cannot link a file again after its last name is deleted.
+func (s *Store) openIndex(at Location, options Options) (*file, fs.FileInfo, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	entries, _ := s.list() // an index that cannot be listed cannot be used
+	for _, e := range slices.Backward(entries) {
+		if e.volid != at.Volid {
+			continue
+		}
+		f, err := os.Open(e.path)
+		if err != nil {
+			return nil, nil, err
+		}
+
+		index := &file{os: f, folder: s.Dir, size: e.info.Size()}
+		if !options.KeepsOtherIndex {
+			_ = s.publishLocked(index, roleOf(at, options), at.Volid) // without it, a later reader only takes longer
+		}
+		return index, e.info, nil
+	}
+	return nil, nil, fs.ErrNotExist
+}
+
 // publish gives an index a role, and deletes the index that had that role.
 func (s *Store) publish(index *file, role, volid string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.publishLocked(index, role, volid)
+}
 
+func (s *Store) publishLocked(index *file, role, volid string) error {
 	path := filepath.Join(s.Dir, role+","+url.PathEscape(volid))
-	if err := s.remove(func(e entry) bool { return e.role == role && e.path != path }); err != nil {
+	if err := s.removeLocked(func(e entry) bool { return e.role == role && e.path != path }); err != nil {
 		return err
 	}
 

@@ -140,6 +140,30 @@ func TestConcurrentOpensGiveTheSameDisk(t *testing.T) {
 	expect.Equal(t, "indexes", len(entries), 2)
 }
 
+func TestIndexThatIsOpenedKeepsANameWhenItsFirstRoleEnds(t *testing.T) {
+	s := newSite(t)
+	a, b := s.putSmall("a.vma"), s.putSmall("b.vma")
+	s.open(a, Options{Verify: true})
+
+	index, _, err := s.openIndex(a, Options{})
+	expect.NoError(t, "openIndex", err)
+	defer index.close()
+	s.open(b, Options{Verify: true})
+
+	s.wantIndexes("201-used,nas:backup%2Fa.vma", "201-verified,nas:backup%2Fb.vma")
+}
+
+func TestRestoreFromTwoIndexedArchivesKeepsBothIndexes(t *testing.T) {
+	s := newSite(t)
+	tested, used := s.putSmall("a.vma"), s.putSmall("b.vma")
+	s.open(tested, Options{Verify: true})
+	s.open(used, Options{})
+
+	s.open(tested, Options{KeepsOtherIndex: true})
+
+	expect.Equal(t, "the second archive has its index", s.opensWithoutIndexing(used), true)
+}
+
 func TestFailuresOfTheHostAreNotDamage(t *testing.T) {
 	s := newSite(t)
 	s.Root = t.TempDir()
