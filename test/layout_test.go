@@ -36,7 +36,7 @@ var pure = []string{
 	"internal/pve/diskslot", "internal/pve/fencing", "internal/pve/hardware", "internal/text/human", "internal/k3s", "internal/pve/loss", "internal/pve/mark",
 	"internal/guestos/packages", "internal/present/problem", "internal/pve/parse", "internal/sys/sh", "internal/setting", "internal/snapshot",
 	"internal/pve/space", "internal/spec", "internal/pve/storagerule", "internal/pve/vma", "internal/link/verifytext", "internal/text/window",
-	"internal/k3s/workload", "internal/text/yamlsyntax",
+	"internal/k3s/workload", "internal/text/filename", "internal/text/yamlsyntax",
 	"internal/xslices",
 }
 
