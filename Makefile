@@ -270,7 +270,7 @@ vulncheck: $(GOVULNCHECK)
 # Print one line per benchmark, and fail if a result exceeds its bound. RUN=PATTERN selects tests.
 bench: build
 	go test -tags grpcnotrace,bench,e2e -ldflags '$(LDFLAGS)' -vet=off -count 1 -timeout 45m -p 1 -v -run '^TestBench.*($(RUN))' \
-		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip ./agent/driver/proxmox ./agent/archive ./agent/restore ./test/years
+		./test ./test/e2e ./controller/plan ./controller/resolve ./controller ./controller/store ./internal/link/gossip ./agent/driver/proxmox ./agent/archive ./agent/filelist ./agent/restore ./test/years
 
 # Play new random histories on all cores, and save each failure in test/years/testdata; see docs/developers/years.md.
 FOR := 10m

@@ -144,9 +144,14 @@ var fieldFormats = map[protoreflect.FullName]fieldFormat{
 	"homelab.v1.FileRestore.archive":           address,
 	"homelab.v1.RestoreTarget.earlier_archive": line, // it is only displayed
 
-	"homelab.agent.v1.BackupStart.volid":           line, // it is only compared
-	"homelab.agent.v1.SavedPath.path":              line, // it is only compared
-	"homelab.agent.v1.SearchFileListsRequest.path": line, // find gets it as an absolute path
+	"homelab.v1.RestoreTarget.archive": line, // it is only displayed
+	"homelab.v1.SavedFolder.volid":     line, // it is only compared
+	"homelab.v1.SavedFolder.path":      line, // it is only compared
+
+	"homelab.agent.v1.CheckRestoreRequest.other_claims": line, // it is only compared
+	"homelab.agent.v1.BackupStart.volid":                line, // it is only compared
+	"homelab.agent.v1.SavedPath.path":                   line, // it is only compared
+	"homelab.agent.v1.SearchFileListsRequest.path":      line, // find gets it as an absolute path
 
 	"homelab.v1.BackupJob.schedule":  schedule,
 	"homelab.v1.BackupJob.retention": retention,

@@ -285,6 +285,10 @@ func TestHostileTextsInOtherCallsAreRefused(t *testing.T) {
 			_, err := w.svc.SearchFileLists(t.Context(), m.(*agentv1.SearchFileListsRequest))
 			return err
 		},
+		"CompareFolder": func(m proto.Message) error {
+			_, err := w.svc.CompareFolder(t.Context(), m.(*agentv1.CompareFolderRequest))
+			return err
+		},
 		"PruneFileLists": func(m proto.Message) error {
 			_, err := w.svc.PruneFileLists(t.Context(), m.(*agentv1.PruneFileListsRequest))
 			return err

@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"path"
+	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/agent/filelist"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/text/filename"
 )
 
 // CheckRestore refuses files that cannot be replaced now, or claims whose pods cannot.
@@ -17,7 +20,7 @@ func (s *Service) CheckRestore(ctx context.Context, req *agentv1.CheckRestoreReq
 		return nil, err
 	}
 	if req.GetPods() {
-		members, err := s.cluster.CheckPodsOfClaims(ctx, req.GetWant(), req.GetFiles())
+		members, err := s.cluster.CheckPodsOfClaims(ctx, req.GetWant(), req.GetFiles(), req.GetOtherClaims())
 		return &agentv1.CheckRestoreResponse{Members: members}, err
 	}
 
@@ -58,15 +61,47 @@ func (s *Service) EndCopy(ctx context.Context, req *agentv1.EndCopyRequest) (*ag
 	return &agentv1.EndCopyResponse{}, s.restorer.End(ctx, req.GetId())
 }
 
-// checkTargets refuses a path that could leave its volume, and a volume that is not on its disk.
+// CompareFolder compares a folder in a guest with the file lists of its backups.
+func (s *Service) CompareFolder(ctx context.Context, req *agentv1.CompareFolderRequest) (*agentv1.CompareFolderResponse, error) {
+	if err := cmp.Or(checkFields(req), checkTarget(req.GetTarget())); err != nil {
+		return nil, err
+	}
+
+	saved := s.fileLists.SavedListings(req.GetSaved())
+	comparison, err := filelist.Compare(ctx, s.fileLists.RunnerOf(req.GetWant()), filelist.FolderOf(req.GetTarget()), saved, req.GetFindsMissing())
+	if err != nil {
+		return nil, err
+	}
+	result, err := comparison.Describe(ctx)
+	return &agentv1.CompareFolderResponse{Comparison: result}, err
+}
+
 func checkTargets(files *homelabv1.FileRestore) error {
-	isClean := func(name string) bool { return path.Clean("/"+name) == "/"+name }
 	for _, t := range files.GetTargets() {
-		volume, absolute := strings.CutPrefix(t.GetVolume(), "/")
-		onDisk := path.IsAbs(t.GetMount()) && strings.HasPrefix(t.GetVolume()+"/", strings.TrimSuffix(t.GetMount(), "/")+"/")
-		if !absolute || volume == "" || !onDisk || !isClean(volume) || !isClean(t.GetPath()) || !isClean(t.GetSource()) || t.GetEntry() == "" {
-			return errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid target of a restore", t.GetName())
+		if err := checkTarget(t); err != nil {
+			return err
+		}
+		if t.GetEntry() == "" {
+			return errdefs.Errorf(errdefs.ErrInvalid, "the restore of %q has no entry", t.GetName())
 		}
 	}
 	return nil
+}
+
+// checkTarget refuses a path that could leave its volume, a volume that is not on its disk, and the whole system disk.
+func checkTarget(t *homelabv1.RestoreTarget) error {
+	isClean := func(name string) bool { return path.Clean("/"+name) == "/"+name }
+	volume, absolute := strings.CutPrefix(t.GetVolume(), "/")
+	onDisk := path.IsAbs(t.GetMount()) && strings.HasPrefix(t.GetVolume()+"/", strings.TrimSuffix(t.GetMount(), "/")+"/")
+	areClean := isClean(volume) && isClean(filename.Unquote(t.GetPath())) && isClean(t.GetSource())
+	if !absolute || volume+t.GetPath() == "" || !onDisk || !areClean || !readsComparedBackups(t.GetAddition()) {
+		return errdefs.Errorf(errdefs.ErrInvalid, "%q is not a valid target of a restore", t.GetName())
+	}
+	return nil
+}
+
+func readsComparedBackups(addition *homelabv1.FileAddition) bool {
+	compared := len(addition.GetCompared())
+	isUnknown := func(backup int32) bool { return backup < 0 || int(backup) >= compared }
+	return (compared == 0 || len(addition.GetRead()) > 0) && !slices.ContainsFunc(addition.GetRead(), isUnknown)
 }

@@ -80,6 +80,11 @@ func TestBackupIsTestedWithoutAChangeToTheGuest(t *testing.T) {
 		{Files: 4, IntactDatabases: 1, Damaged: []string{"sonarr/sonarr.db"}, Databases: []string{"photos/index.db"}},
 		{Files: 1, Damaged: []string{"emptied.db"}},
 	}}
+	for _, content := range want.GetContents() {
+		if content.GetFiles() > 0 {
+			content.Unchecked = []string{"the contents of the files, because an uncompressed .vma has no checksum of its data"}
+		}
+	}
 	if diff := cmp.Diff(want, out.last, protocmp.Transform(), protocmp.IgnoreFields(&homelabv1.VolumeContent{}, "bytes")); diff != "" {
 		t.Errorf("the last message (-want +got):\n%s\nevents: %q", diff, out.events)
 	}

@@ -18,6 +18,9 @@ func TestTargetOfARestoreCannotLeaveItsVolume(t *testing.T) {
 		"an absolute path":       {false, &homelabv1.RestoreTarget{Mount: "/data", Volume: "/data/a", Path: "/etc"}},
 		"a source that goes up":  {false, &homelabv1.RestoreTarget{Mount: "/data", Volume: "/data/a", Source: "../etc"}},
 		"a volume on other disk": {false, &homelabv1.RestoreTarget{Mount: "/data", Volume: "/database"}},
+		"a quoted way up":        {false, &homelabv1.RestoreTarget{Mount: "/data", Volume: "/data/a", Path: `"\x2e."/b`}},
+		"an unknown backup":      {false, &homelabv1.RestoreTarget{Mount: "/data", Volume: "/data", Addition: &homelabv1.FileAddition{Read: []int32{0}}}},
+		"a file of the system":   {true, &homelabv1.RestoreTarget{Mount: "/", Volume: "/", Path: "opt/a"}},
 		"the whole system":       {false, &homelabv1.RestoreTarget{Mount: "/", Volume: "/"}},
 	} {
 		c.target.Entry = "id-1"

@@ -112,7 +112,9 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	maps.Copy(s.handlers, s.cluster.Handlers())
 	maps.Copy(s.handlers, s.updater.Handlers())
 	indexes := &archive.Store{Dir: filepath.Join(cfg.State, "indexes"), Root: s.host.Path()}
-	s.restorer = &restore.Restorer{Driver: d, Host: s.host, Guests: s.guests, Archives: indexes, Dir: filepath.Join(cfg.State, "restores"), Log: log}
+	s.restorer = &restore.Restorer{
+		Driver: d, Host: s.host, Guests: s.guests, Archives: indexes, Lists: s.fileLists, Dir: filepath.Join(cfg.State, "restores"), Log: log,
+	}
 	s.handlers[homelabv1.Action_ACTION_SWAP_FILES] = s.restorer.Swap
 	s.handlers[homelabv1.Action_ACTION_RESTORE_VM] = s.restorer.RestoreVM
 	return s, nil

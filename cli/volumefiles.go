@@ -3,8 +3,6 @@ package cli
 import (
 	"context"
 	"slices"
-	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -15,6 +13,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/text/filename"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -66,6 +65,9 @@ func fileHistoryJSON(resp *controllerv1.ListFilesResponse) fileHistoryDoc {
 	}
 	for _, e := range history.GetEntries() {
 		entry := folderEntryDoc{Name: string(e.GetName()), Live: fileJSON(e.GetLive())}
+		if !utf8.ValidString(entry.Name) || filename.Unquote(entry.Name) != entry.Name { // restore would not find it by its plain name
+			entry.Name = filename.Quote(entry.Name)
+		}
 		if e.GetSaved() != nil {
 			entry.LastBackup = savedJSON(int(e.GetBackup()), e.GetSaved())
 		}
@@ -84,7 +86,7 @@ func isSameVersion(a, b *homelabv1.ListedFile) bool {
 
 // listFiles prints the versions of a file, or the entries of a folder.
 func listFiles(ctx context.Context, env *command.Env, target string) error {
-	resp, err := command.Ask(ctx, env, client.Controller.ListFiles, &controllerv1.ListFilesRequest{Target: target})
+	resp, err := command.Ask(ctx, env, client.Controller.ListFiles, &controllerv1.ListFilesRequest{Target: filename.Normalize(target)})
 	if err != nil {
 		return err
 	}
@@ -151,7 +153,7 @@ func (h fileHistory) printEntries() {
 			shown = e.GetLive()
 		}
 
-		name := escapeName(string(e.GetName()))
+		name := filename.Quote(string(e.GetName()))
 		size := human.Size(shown.GetBytes())
 		if shown.GetFolder() {
 			name += "/"
@@ -191,12 +193,4 @@ func (h fileHistory) describeState(live, saved *homelabv1.ListedFile, backup int
 		return "changed since the backup of " + when
 	}
 	return "in the backup of " + when
-}
-
-// escapeName quotes a name that could control the terminal, or that is not UTF-8.
-func escapeName(name string) string {
-	if utf8.ValidString(name) && !strings.ContainsFunc(name, func(r rune) bool { return !strconv.IsPrint(r) }) {
-		return name
-	}
-	return strconv.Quote(name)
 }

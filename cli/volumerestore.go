@@ -18,6 +18,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/filename"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -26,25 +27,27 @@ func volumesRestoreCommand(env *command.Env) *cobra.Command {
 	var from string
 	files := &controllerv1.FilesRequest{}
 	cmd := &cobra.Command{
-		Use: "restore TARGET...", Short: "Get a file, a folder or a whole claim back from a backup", Args: cobra.MinimumNArgs(1),
-		Long: `restore gets files back from a Proxmox backup, while their application runs. A target
-is one of these:
+		Use: "restore TARGET...", Short: "Get deleted files, a file or a whole claim back from a backup", Args: cobra.MinimumNArgs(1),
+		Long: `restore gets files back from Proxmox's backups, while their application runs. Write a
+target's names as hlctl volumes ls prints them:
 
+  NAMESPACE/CLAIM/PATH   a file or folder in a claim; CLAIM/ is its top folder
+  GUEST:/PATH            a file or folder on any disk of a guest
   NAMESPACE/CLAIM        a whole claim; its pods are replaced once
-  NAMESPACE/CLAIM/PATH   a file or folder, from the top of the claim; nothing restarts
-  GUEST:/PATH            a file or folder on a data disk of any guest
 
-restore takes the newest version that a backup has, also of a file that was deleted days
-ago. It skips backups that have failed their test. If the backup lacks the path, restore
-changes nothing. To choose another version for --from: hlctl volumes ls TARGET
+A folder gets its missing files from the backups of the last 30 days, and no existing
+file changes. If none is missing but some have changed, restore fails.
 
-Nothing is overwritten or deleted. What restore replaces is set aside, and --undo brings
-it back. Several targets come from the backups of the same night. If you have deleted an
-application with its claim, install it again first.` + operationExits,
-		Example: `  hlctl volumes restore apps/photos/2026/beach.jpg
+A file, a whole claim and any target with --from go back in time. Without --from, they
+get the newest version that a backup has. Several such targets come from the same night.
+
+restore skips backups that have failed their test, and deletes nothing. What it replaces
+is set aside, and --undo reverts it. If you have deleted an application with its claim,
+install it again first.` + operationExits,
+		Example: `  hlctl volumes restore apps/photos/2026
   hlctl volumes restore apps/photos apps/database --from 2026-11-20
   hlctl volumes restore apps/photos --undo
-  hlctl volumes restore docker:/srv/paperless`,
+  hlctl volumes restore docker:/opt/stack/compose.yaml`,
 		RunE: func(cmd *cobra.Command, targets []string) error {
 			if files.GetUndo() && from != "" {
 				return errors.New("--undo reads no backup, so it takes no --from")
@@ -53,7 +56,9 @@ application with its claim, install it again first.` + operationExits,
 				return err
 			}
 
-			files.Targets = targets
+			for _, target := range targets {
+				files.Targets = append(files.Targets, filename.Normalize(target))
+			}
 			files.Zone = describeZone(env.Now())
 			o = o.withConfirm()
 			op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE_FILES, Files: files}
@@ -64,8 +69,18 @@ application with its claim, install it again first.` + operationExits,
 	addApplyFlags(cmd, &o)
 	cmd.Flags().StringVar(&from, "from", "", "the last backup of a date, the last one up to a time, or an archive: `WHEN` is yesterday, "+
 		"2026-11-20, '2026-11-20 14:00', 14:00, a name or a path")
-	cmd.Flags().BoolVar(&files.Undo, "undo", false, "bring back what the last restore of each target has replaced")
+	cmd.Flags().BoolVar(&files.Undo, "undo", false, "revert the last restore of each target")
 	return cmd
+}
+
+// checkSomethingIsMissing fails a restore that leaves changed files as they are, and has nothing to add. No part of it is done.
+func checkSomethingIsMissing(p *homelabv1.Plan) error {
+	for _, n := range p.GetNotes() {
+		if n.GetCause() == homelabv1.Cause_CAUSE_NOTHING_MISSING {
+			return remediation.Errorf("%v", remediation.TextIn(n))
+		}
+	}
+	return nil
 }
 
 // parseFrom stores the value of --from in a request. A time includes the backups that began within its last unit.

@@ -141,6 +141,7 @@ func (f *fakeFleet) startAgent(name string) {
 	if f.restoresFiles {
 		methods = append(methods, agentv1.AgentService_ListArchives_FullMethodName, agentv1.AgentService_CheckRestore_FullMethodName,
 			agentv1.AgentService_CopyFiles_FullMethodName, agentv1.AgentService_EndCopy_FullMethodName, agentv1.AgentService_CountFiles_FullMethodName,
+			agentv1.AgentService_CompareFolder_FullMethodName,
 			agentv1.AgentService_BackUpGuest_FullMethodName)
 	}
 

@@ -41,6 +41,7 @@ type sweptFiles struct {
 	isBackingUp    bool
 	whileUnpacking func()       // if set, the unpacking lasts until its call ends
 	check          func() error // answers CheckRestore
+	hasDatabase    bool         // the claim's backup has one, and its pod has the claim apps/wal too
 
 	copyEnded chan struct{}
 }
@@ -100,7 +101,7 @@ func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
 		return
 	}
 
-	const folder = k3s.StorageDir + "/pvc-1"
+	const folder, logFolder = k3s.StorageDir + "/pvc-1", k3s.StorageDir + "/pvc-2"
 	o.Storages[0].Content = append(o.Storages[0].Content, "backup")
 	if s.job != nil {
 		o.BackupJobs = []*homelabv1.BackupJob{proto.CloneOf(s.job)}
@@ -112,8 +113,16 @@ func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
 		for _, v := range probe.GetK3S().GetNodes().GetLocalVolumes() {
 			v.Created = s.created
 		}
+		if nodes := probe.GetK3S().GetNodes(); s.hasDatabase && len(nodes.GetLocalVolumes()) == 1 {
+			log := &homelabv1.LocalVolume{Node: "worker-1", Claim: "apps/wal", Name: "pvc-2", Path: logFolder, Created: s.created}
+			nodes.LocalVolumes = append(nodes.LocalVolumes, log)
+		}
 		if probe.GetIdentity().GetGuest() == "worker-1" {
 			probe.VolumeFolders = &homelabv1.VolumeFolders{WithFiles: []string{folder}, Disks: map[string]*homelabv1.FolderDisk{folder: {Slot: "scsi1", Created: s.created}}}
+			if s.hasDatabase {
+				probe.VolumeFolders.WithFiles = append(probe.VolumeFolders.WithFiles, logFolder)
+				probe.VolumeFolders.Disks[logFolder] = probe.VolumeFolders.Disks[folder]
+			}
 			for _, aside := range s.setAside {
 				probe.SetAside = append(probe.SetAside, proto.CloneOf(aside))
 			}
@@ -125,7 +134,7 @@ func (s *sweptFiles) swap(files *homelabv1.FileRestore) error {
 	for _, t := range files.GetTargets() {
 		entry := path.Join(t.GetMount(), ".hl-restore", t.GetEntry())
 		earlier := slices.IndexFunc(s.setAside, func(aside *homelabv1.SetAsideFiles) bool { return aside.GetEntry() == entry })
-		copied := slices.IndexFunc(s.copies, func(c *homelabv1.RestoreTarget) bool { return proto.Equal(c, t) })
+		copied := slices.IndexFunc(s.copies, func(c *homelabv1.RestoreTarget) bool { return c.GetEntry() == t.GetEntry() })
 		switch {
 		case files.GetUndo():
 			s.setAside[earlier].Undone = true
@@ -169,7 +178,30 @@ func (a sweptAgent) CheckRestore(_ context.Context, req *agentv1.CheckRestoreReq
 	if check := a.swept.files.check; check != nil {
 		return &agentv1.CheckRestoreResponse{}, check()
 	}
-	return &agentv1.CheckRestoreResponse{}, a.checkReachable(&agentv1.RunRequest{Want: req.GetWant()})
+
+	resp := &agentv1.CheckRestoreResponse{}
+	if a.swept.files.hasDatabase && req.GetPods() {
+		resp.Members = []*homelabv1.ClaimUser{{Pod: "apps/db", Claims: []string{"apps/photos", "apps/wal"}}}
+	}
+	return resp, a.checkReachable(&agentv1.RunRequest{Want: req.GetWant()})
+}
+
+// CompareFolder finds that only the folder 2026 exists, and that the newest backup has a file which it lacks. Another file has changed.
+func (a sweptAgent) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequest) (*agentv1.CompareFolderResponse, error) {
+	found := &homelabv1.FolderComparison{IsFolder: req.GetTarget().GetPath() == "2026"}
+	for range req.GetSaved() {
+		found.Backups = append(found.Backups, &homelabv1.ComparedBackup{Listed: true, ChangedFiles: 1})
+	}
+
+	a.f.withLock(func() {
+		if files := &a.swept.files; files.hasDatabase && len(files.copies) > 0 && strings.HasSuffix(req.GetTarget().GetVolume(), files.copies[0].GetEntry()+"/copy") {
+			found.Databases = []*homelabv1.FoundDatabase{{OfServer: true}}
+		}
+		if found.GetIsFolder() && len(a.swept.files.setAside) == 0 {
+			found.Missing = []*homelabv1.MissingFiles{{Backups: []int32{0}, Files: 1, Examples: []string{"a.jpg"}}}
+		}
+	})
+	return &agentv1.CompareFolderResponse{Comparison: found}, nil
 }
 
 func (a sweptAgent) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
@@ -267,6 +299,26 @@ func TestRestoreNeverRunsWithoutItsCopies(t *testing.T) {
 
 	expect.Absent(t, output, "were not copied")
 	expect.Contains(t, output, "the guest is slow")
+}
+
+func TestFolderThatLacksNothingButHasChangedIsNoSuccess(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	withBackup(f)
+	f.mustRun("volumes restore apps/photos/2026 --yes")
+
+	expect.Contains(t, f.mustExit(1, "volumes restore apps/photos/2026 --yes"), "hlctl volumes restore apps/photos/2026 --from 1.vma")
+}
+
+// The claim was wiped, and its backup has no list.
+func TestDatabaseThatOnlyTheCopyShowsDoesNotGoBackWithoutItsLog(t *testing.T) {
+	t.Parallel()
+	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	f.files.hasDatabase = true
+	withBackup(f)
+
+	expect.Contains(t, f.mustExit(3, "volumes restore apps/photos --yes"), "files copied", "must not go back without apps/wal")
+	f.withLock(func() { expect.Equal(t, "restores", len(f.files.setAside), 0) })
 }
 
 func TestViewerGetsNoPlanThatReadsFiles(t *testing.T) {

@@ -111,6 +111,7 @@ var sweptCommands = []sweptCommand{
 	{hosts: 1, quickStart: true, line: "apply -f homelab.yaml", prepare: withLostWorker},
 	{hosts: 1, quickStart: true, line: "backup create worker-1", prepare: withBackupStorage},
 	sweptMove,
+	{hosts: 1, quickStart: true, line: "volumes restore apps/photos/2026", prepare: withBackup},
 }
 
 type sweepFault string

@@ -17,8 +17,10 @@ import (
 )
 
 // CheckPodsOfClaims returns ErrRefused if the pods of restored claims cannot be replaced. Otherwise it returns the members of their
-// workloads, whose claims may have to go back too.
-func (s *Steps) CheckPodsOfClaims(ctx context.Context, server *homelabv1.GuestWant, files *homelabv1.FileRestore) ([]*homelabv1.ClaimUser, error) {
+// workloads, and those of the other claims. Their claims may have to go back too.
+func (s *Steps) CheckPodsOfClaims(
+	ctx context.Context, server *homelabv1.GuestWant, files *homelabv1.FileRestore, otherClaims []string,
+) ([]*homelabv1.ClaimUser, error) {
 	api := &serverAPI{guests: s.Guests, server: server}
 	defer api.close()
 
@@ -34,7 +36,7 @@ func (s *Steps) CheckPodsOfClaims(ctx context.Context, server *homelabv1.GuestWa
 	if slices.ContainsFunc(c.Pods, (*workload.Pod).InStatefulSet) {
 		err = api.call(ctx, func(ctx context.Context, _ *guest.Shell) error { return addOwners(ctx, api.reader, c) })
 	}
-	return c.MembersOf(claims), err
+	return c.MembersOf(slices.Concat(claims, otherClaims)), err
 }
 
 // replacePods deletes the pods of restored claims, which still use the old files. It waits until they are gone, and their successors are Ready.

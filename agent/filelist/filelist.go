@@ -41,8 +41,9 @@ type Lists struct {
 }
 
 const (
-	// printRecord prints the type, the size, the times of the content and of the inode, and the path. Only NUL cannot be part of a path.
-	printRecord = `-printf '%y %s %Ts %Cs %p\0'`
+	// RecordFormat makes find print the type, the size, the times of the content and of the inode, and the path. Only NUL cannot be part of a path.
+	RecordFormat = `%y %s %Ts %Cs %p\0`
+	printRecord  = `-printf '` + RecordFormat + `'`
 	// completeType is the type of a record that says that all of a folder was listed. find has no such type.
 	completeType = 'r'
 	folderType   = 'd'
@@ -53,9 +54,24 @@ const (
 
 // runFind runs a script for absolute paths in a guest, and returns its records. The caller must close them, and end ctx.
 func (l *Lists) runFind(ctx context.Context, want *homelabv1.GuestWant, script string, paths ...string) io.ReadCloser {
+	return l.RunnerOf(want).streamRecords(ctx, script, paths)
+}
+
+// Runner runs a command as root in one guest, and streams its output.
+type Runner func(ctx context.Context, argv []string, stdout io.Writer) (exit int, err error)
+
+// RunnerOf returns the Runner of a guest.
+func (l *Lists) RunnerOf(want *homelabv1.GuestWant) Runner {
+	return func(ctx context.Context, argv []string, stdout io.Writer) (int, error) {
+		return l.Run(ctx, want, argv, stdout)
+	}
+}
+
+// streamRecords returns the output of a script. If the script succeeds, the records say that its paths are complete.
+func (run Runner) streamRecords(ctx context.Context, script string, paths []string) io.ReadCloser {
 	records, out := io.Pipe()
 	go func() {
-		exit, err := l.Run(ctx, want, append([]string{"sh", "-c", script, "sh"}, paths...), out)
+		exit, err := run(ctx, append([]string{"sh", "-c", script, "sh"}, paths...), out)
 		if err == nil && exit == 0 {
 			for _, path := range paths {
 				fmt.Fprintf(out, "%c 0 0 0 %s\x00", completeType, path)

@@ -7,21 +7,20 @@ import (
 	"errors"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/klauspost/compress/zstd"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/text/filename"
 )
 
 const (
-	// maxEntries and maxNameBytes limit the memory for one folder.
+	// maxEntries and maxNameBytes limit the memory for the entries that are shown to a person. A Comparison has no such limit.
 	maxEntries   = 50_000
 	maxNameBytes = 255
 	liveTimeout  = 20 * time.Second
@@ -41,14 +40,11 @@ func (l *Lists) Search(ctx context.Context, req *agentv1.SearchFileListsRequest)
 			return nil, err
 		}
 
-		found := unknownFile()
-		if list, ok := findList(lists, saved.GetBackup()); ok {
-			found = searchList(list, saved, func(name string, r record) {
-				if req.GetWant() != nil {
-					folder.addSaved(name, r, i)
-				}
-			})
-		}
+		found := searchList(lists, saved, func(name string, r record) {
+			if req.GetWant() != nil {
+				folder.addSaved(name, r, i)
+			}
+		})
 		history.Backups = append(history.Backups, found)
 	}
 	if req.GetWant() == nil {
@@ -57,10 +53,11 @@ func (l *Lists) Search(ctx context.Context, req *agentv1.SearchFileListsRequest)
 
 	ctx, cancel := context.WithTimeout(ctx, liveTimeout)
 	defer cancel()
-	records := l.runFind(ctx, req.GetWant(), listFolderScript, req.GetPath())
+	path := filename.Unquote(req.GetPath())
+	records := l.runFind(ctx, req.GetWant(), listFolderScript, path)
 	defer records.Close()
 
-	live := searchRecords(records, req.GetPath(), folder.addLive)
+	live := searchRecords(records, path, folder.addLive)
 	history.Live = live.describe()
 	history.Entries = folder.sorted(live.complete)
 	history.Truncated = folder.truncated
@@ -76,20 +73,14 @@ func absentFile() *homelabv1.ListedFile {
 }
 
 // searchList describes a path in a backup.
-func searchList(list storedList, saved *agentv1.SavedPath, addEntry func(string, record)) *homelabv1.ListedFile {
-	file, err := os.Open(list.path)
-	if err != nil {
-		return unknownFile()
-	}
-	defer file.Close()
-
-	records, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowBytes))
+func searchList(lists []storedList, saved *agentv1.SavedPath, addEntry func(string, record)) *homelabv1.ListedFile {
+	records, err := openList(lists, saved.GetBackup())
 	if err != nil {
 		return unknownFile()
 	}
 	defer records.Close()
 
-	found := searchRecords(records, saved.GetPath(), addEntry)
+	found := searchRecords(records, filename.Unquote(saved.GetPath()), addEntry)
 	if found.parent.changed >= saved.GetBackup().GetAt().GetSeconds() { // the path may have been deleted between the snapshot and the list
 		found.complete = false
 	}
@@ -124,7 +115,7 @@ func searchRecords(records io.Reader, path string, addEntry func(string, record)
 	scanner.Split(splitAtNUL)
 	for scanner.Scan() {
 		text := scanner.Bytes()
-		if bytes.HasPrefix(text, []byte("f ")) && !bytes.Contains(text, wanted) { // most files need no parsing
+		if isOtherFile(text, wanted) {
 			continue
 		}
 		r, err := parseRecord(string(text))
@@ -160,6 +151,11 @@ func searchRecords(records io.Reader, path string, addEntry func(string, record)
 		found.self.changed = max(found.self.changed, lastChange)
 	}
 	return found
+}
+
+// isOtherFile reports, without parsing it, whether a record is of a file outside a path.
+func isOtherFile(record, path []byte) bool {
+	return bytes.HasPrefix(record, []byte("f ")) && !bytes.Contains(record, path)
 }
 
 func splitAtNUL(data []byte, _ bool) (advance int, token []byte, err error) {

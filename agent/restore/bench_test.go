@@ -18,7 +18,7 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// writeLibrary writes photos of 4 MiB, each with 64 thumbnails in hashed folders. Each tenth photo has a database.
+// writeLibrary writes photos of 4 MiB, each with some thumbnails of some size in hashed folders. Each tenth photo has a database.
 const writeLibrary = `
 import hashlib, os, sqlite3, sys
 def write(kind, name, size):
@@ -28,8 +28,8 @@ def write(kind, name, size):
         file.write(os.urandom(size))
 for photo in range(int(sys.argv[1])):
     write("photos", f"{photo}.jpg", (4 << 20) + 1)
-    for thumbnail in range(64):
-        write("thumbnails", f"{photo}-{thumbnail}.jpg", 21475)
+    for thumbnail in range(int(sys.argv[2])):
+        write("thumbnails", f"{photo}-{thumbnail}.jpg", int(sys.argv[3]))
     if photo % 10 == 0:
         sqlite3.connect(f"{photo}.db").executescript("CREATE TABLE t (a); INSERT INTO t VALUES (randomblob(100000))")
         os.sync()
@@ -44,13 +44,13 @@ type library struct {
 	size  int64 // of the archive
 }
 
-func newLibrary(t *testing.T, photos int) *library {
+func newLibrary(t *testing.T, photos, thumbnails, thumbnailBytes int) *library {
 	l := &library{realGuest: newRealGuest(t), dir: t.TempDir()}
 	l.path = strings.TrimPrefix(l.path, "/run/bin:")
 	l.store = &archive.Store{Dir: filepath.Join(l.dir, "indexes")}
 	l.at = archive.Location{Volid: "nas:backup/a.vma.zst", Path: filepath.Join(l.dir, "a.vma.zst")}
 	const mountNewDisk = `cd /; umount "$disk"; truncate -s 8G %[1]s; mkfs.ext4 -q %[1]s; mount -o loop %[1]s "$disk"; mkdir "$claim"; cd "$claim"; `
-	l.sh(fmt.Sprintf(mountNewDisk+`python3 -c '%[2]s' %[3]d`, l.dir+"/saved", writeLibrary, photos))
+	l.sh(fmt.Sprintf(mountNewDisk+`python3 -c '%[2]s' %[3]d %[4]d %[5]d`, l.dir+"/saved", writeLibrary, photos, thumbnails, thumbnailBytes))
 	l.sh(fmt.Sprintf(mountNewDisk, l.dir+"/live"))
 
 	saved, err := os.Open(l.dir + "/saved")
@@ -118,9 +118,9 @@ func TestBenchRestoreFromAnArchive(t *testing.T) {
 	}
 
 	var tenth time.Duration
-	t.Run("small", func(t *testing.T) { tenth = newLibrary(t, 78).measureAll() })
+	t.Run("small", func(t *testing.T) { tenth = newLibrary(t, 78, 64, 21475).measureAll() })
 	t.Run("large", func(t *testing.T) {
-		took := newLibrary(t, 780).measureAll()
+		took := newLibrary(t, 780, 64, 21475).measureAll()
 		growth := took.Seconds() / tenth.Seconds()
 		plantest.Figure(t, growth <= 15, "ten times the files take %.1f times as long (bound 15)", growth)
 	})

@@ -147,7 +147,7 @@ func (r *Restorer) removeCopy(ctx context.Context, record string, req *agentv1.C
 		return err
 	}
 	if vm.GetMark() == id.GetMark() && !req.GetTests() { // the copy cannot be reached in a VM that was recreated or has moved
-		if err := r.runForEach(ctx, req.GetWant(), req.GetFiles(), verbDiscard); err != nil {
+		if _, err := r.runForEach(ctx, req.GetWant(), req.GetFiles(), verbDiscard); err != nil {
 			return err
 		}
 	}

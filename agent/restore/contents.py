@@ -14,15 +14,15 @@ import sys
 FS_IOC_FIEMAP = 0xC020660B
 
 
-def find_files(path):
-    """Returns one name of each file that has content, by its inode."""
+def find_files(path, copies):
+    """Returns one name of each copy whose original has content, by its inode."""
     files, paths = {}, [path]
     while paths:
         path = paths.pop()
-        status = os.lstat(path)
+        status = os.lstat(os.path.join(copies, path))
         if stat.S_ISDIR(status.st_mode):
-            paths += [os.path.join(path, name) for name in os.listdir(path)]
-        elif stat.S_ISREG(status.st_mode) and status.st_size > 0:
+            paths += [os.path.join(path, name) for name in os.listdir(os.path.join(copies, path))]
+        elif stat.S_ISREG(status.st_mode) and os.lstat(path).st_size > 0:
             files[status.st_ino] = path
     return files
 
@@ -51,7 +51,7 @@ def copy_data(source, copy):
     os.ftruncate(copy, size)
 
 
-for name in sorted(find_files(os.fsencode(sys.argv[1])).values(), key=find_first_block):
+for name in sorted(find_files(*map(os.fsencode, sys.argv[1:])).values(), key=find_first_block):
     target = os.path.join(os.fsencode(sys.argv[2]), name)
     with open(name, "rb", 0) as source, open(target, "r+b", 0) as copy:
         copy_data(source.fileno(), copy.fileno())

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/homeiac/homelab/agent/archive"
 	"github.com/homeiac/homelab/agent/step"
@@ -44,7 +45,11 @@ func (r *Restorer) Copy(ctx context.Context, req *agentv1.CopyFilesRequest, e st
 	watching, stopWatching := context.WithCancel(ctx)
 	go r.watchSpace(watching, storages, cancel)
 	err = r.readTargets(ctx, req, e, func(shell Shell, t target, disk savedDisk) error {
-		return copyTarget(ctx, shell, t, reportReads(disk, e, "copying", "copying "+t.GetName()))
+		disk = reportReads(disk, e, "copying", "copying "+t.GetName())
+		if addition := t.GetAddition(); addition != nil {
+			return copyMissing(ctx, shell, t, disk, r.Lists.SavedListings(addition.GetCompared()))
+		}
+		return copyTarget(ctx, shell, t, disk)
 	})
 	stopWatching()
 	if err = cmp.Or(context.Cause(ctx), err); err != nil {
@@ -60,6 +65,9 @@ func (r *Restorer) Copy(ctx context.Context, req *agentv1.CopyFilesRequest, e st
 func (r *Restorer) Test(ctx context.Context, req *agentv1.CopyFilesRequest, e step.Emit) (contents []*homelabv1.VolumeContent, err error) {
 	err = r.readTargets(ctx, req, e, func(shell Shell, t target, disk savedDisk) error {
 		content, err := scanVolume(ctx, shell, t, reportReads(disk, e, "testing", "counting the files and checking the databases of "+t.GetName()))
+		if content.GetFiles() > 0 && strings.HasSuffix(req.GetFiles().GetArchive(), ".vma") {
+			content.Unchecked = append(content.Unchecked, "the contents of the files, because an uncompressed .vma has no checksum of its data")
+		}
 		contents = append(contents, content)
 		return err
 	})
@@ -87,6 +95,7 @@ func (r *Restorer) readTargets(ctx context.Context, req *agentv1.CopyFilesReques
 		return err
 	}
 	options := archive.Options{Verify: req.GetTests(), BytesPerSecond: files.GetBandwidth(), Progress: reportFullRead(e)}
+	options.KeepsOtherIndex = slices.ContainsFunc(files.GetTargets(), func(t *homelabv1.RestoreTarget) bool { return t.GetAddition() != nil })
 	saved, err := r.Archives.Open(ctx, location, options)
 	if err != nil {
 		return err

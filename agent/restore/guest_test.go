@@ -156,7 +156,9 @@ func (g *realGuest) RunCommand(ctx context.Context, argv []string, stdin io.Read
 	}
 	cmd.Cancel = input.Close
 	go func() {
-		_, _ = io.Copy(input, stdin) // the command may have ended
+		if stdin != nil {
+			_, _ = io.Copy(input, stdin) // the command may have ended
+		}
 		input.Close()
 	}()
 
@@ -187,7 +189,8 @@ func (g *realGuest) try(v verb, t target) error {
 	if v == verbCopy {
 		return copyTarget(g.t.Context(), g, t, g.savedDisk())
 	}
-	return runScript(g.t.Context(), g, v, t)
+	_, err := runScript(g.t.Context(), g, v, t)
+	return err
 }
 
 func (g *realGuest) must(t target, verbs ...verb) {

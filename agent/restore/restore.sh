@@ -11,8 +11,20 @@
 #   *.newer    what a program has created in that place during an interrupted exchange
 #
 # The file was-empty says that the restore has found no files to set aside.
-verb=$1 top=${2%/} entry=$3 volume=$4 path=$5 disk_file=$6 source=$7 program=$8
-shift 8 # the rest are for the program of a scan
+#
+# A restore that only adds missing files has other names, and leaves the work on single paths to the Python script $additions:
+#
+#   saved.list the files of a backup that had no list
+#   wanted     the paths to copy from the next backup, into the folder copy/$part_number
+#   adding     the copy, while its files move into place; what cannot move is deleted
+#   added      the list of the paths that have moved
+#   undoing    what the undo has set aside so far
+#
+# $label is the target as printable text.
+verb=$1 top=${2%/} entry=$3 volume=${4%/} path=$5 disk_file=$6 source=$7 program=$8 label=$9
+shift 9
+additions=$1 part_number=$2 record_format=$3
+shift 3 # the rest are for the program of a scan
 export LC_ALL=C
 set -e
 store=$top/.hl-restore
@@ -26,6 +38,15 @@ refuse() {
 }
 
 exists() { [ -e "$1" ] || [ -L "$1" ]; }
+
+# Without -I, Python would import modules from the volume.
+run_python() { python3 -I -B -c "$@"; }
+
+# read_place sets place to the path that the entry $1 changes. A name may end with a line break.
+read_place() {
+	place=$(cat "$1/place" && echo .)
+	place=${place%.}
+}
 
 has_files() {
 	if [ -d "$1" ] && [ ! -L "$1" ]; then
@@ -57,6 +78,15 @@ descend_to() {
 	descend "$top" "${relative#/}"
 }
 
+# is_database reports whether a folder has the files of PostgreSQL, MySQL, MongoDB, Git, LevelDB or RocksDB.
+is_database() {
+	for marker in PG_VERSION ibdata1 WiredTiger; do
+		[ ! -e "$1/$marker" ] || return 0
+	done
+	if [ -e "$1/HEAD" ] && [ -e "$1/objects" ] && [ -e "$1/refs" ]; then return 0; fi
+	[ -e "$1/CURRENT" ] && [ -n "$(find "$1" -maxdepth 1 -name 'MANIFEST-*')" ]
+}
+
 # check_database refuses a file of a database in the volume $1, if that file is useless without others.
 check_database() {
 	file=$1/$path
@@ -66,22 +96,24 @@ check_database() {
 	esac
 
 	database=
-	parent=$(dirname "./$path")
+	parent=./$path
+	parent=${parent%/*}
 	if [ ! -d "$file" ] && { [ -e "$file-wal" ] || [ -s "$file-journal" ]; }; then
 		database=$parent
 	fi
 	while :; do
-		for marker in PG_VERSION ibdata1 WiredTiger; do
-			[ ! -e "$1/$parent/$marker" ] || database=$parent
-		done
+		! is_database "$1/$parent" || database=$parent
 		[ "$parent" != . ] || break
-		parent=$(dirname "$parent")
+		parent=${parent%/*}
 	done
 	[ -z "$database" ] || refuse database "${database#.}"
 }
 
 # escape prints a path as mountinfo has it.
-escape() { printf '%s' "$1" | sed 's/\\/\\134/g; s/ /\\040/g'; }
+escape() {
+	escaped=$(printf '%s\n' "$1" | sed 's/\\/\\134/g; s/ /\\040/g; s/	/\\011/g; s/$/\\012/' | tr -d '\n')
+	printf '%s' "${escaped%????}"
+}
 
 # users prints the processes that have the target or a file in it open, or mounted.
 users() {
@@ -111,21 +143,24 @@ check_unused() {
 
 check_mounted() { [ -z "$top" ] || mountpoint -q "$top" || refuse unmounted; }
 
-# check refuses a target that cannot be replaced now. Only a whole claim may be in use, because its pods are replaced.
-check() {
+# check_place refuses a target that no rename can reach, or that is part of a database.
+check_place() {
 	check_mounted
-	[ -z "$path" ] || [ -d "$volume" ] || refuse no-volume
+	[ -z "$path" ] || [ -d "$volume/" ] || refuse no-volume
 	descend_to "$target"
 	[ "$(stat -c %d .)" = "$(stat -c %d "$top/")" ] || refuse other-disk
 	[ -z "$name" ] || [ -L "./$name" ] || ! mountpoint -q "./$name" || refuse other-disk
 	cd /
-	if [ -n "$path" ] || [ "$volume" = "$top" ]; then
-		check_database "$volume"
-		check_unused
-	fi
+	check_database "$volume"
 
 	# A mount would be set aside with its folder, and be emptied when that is deleted.
 	! cut -d ' ' -f 4,5 /proc/self/mountinfo | grep -qF " $(escape "$target")/" || refuse has-mount
+}
+
+# check refuses a target that cannot be replaced now. Only a whole claim may be in use, because its pods are replaced.
+check() {
+	check_place
+	if [ -n "$path" ] || [ "$volume" = "$top" ]; then check_unused; fi
 }
 
 # mount_part mounts the file system that has $2 bytes, or all if that is 0, at the offset $1 of the saved disk. The mount is writable,
@@ -148,9 +183,11 @@ mount_part() {
 	mounted=1
 }
 
-# mount_backup mounts the file system of the saved disk that has the volume.
+# mount_backup mounts the file system of the saved disk that has the volume. Of a system disk, that is not the one for /boot.
 mount_backup() {
 	mkdir -p $backup
+	sign=$source
+	[ -n "$volume" ] || sign=etc
 	tried=
 	unreadable=
 	for part in 0,0 $(partx -rg -o START,SECTORS "$disk_file" 2>/dev/null | tr ' ' ,); do
@@ -159,7 +196,7 @@ mount_backup() {
 		[ -n "$mounted" ] || continue
 
 		tried=1
-		[ ! -d "$backup/$source" ] || return 0
+		[ ! -d "$backup/$sign" ] || return 0
 		umount $backup
 	done
 	[ -n "$tried" ] || refuse file-system
@@ -176,15 +213,16 @@ describe() (
 	sort -o "$3" "$3"
 )
 
-# check_room refuses with $1 if the copy would leave less than 2 % of the disk. $2 and $3 are the options of du and df for the unit.
+# check_room refuses with $1 if the copy would leave less than 2 % of the disk. The copy needs $2, in the unit of df's option $3.
 check_room() {
-	used=$(du -s "$2" "./$path" | cut -f 1)
+	used=$2
 	# shellcheck disable=SC2046 # the columns of df
 	set -- "$1" $(df -P "$3" "$top/" | tail -n 1)
 	[ "$3" = 0 ] || [ $((used + $3 / 50)) -le "$5" ] || refuse "$1" "$used" "$5" # Btrfs reports no inodes
 }
 
-copy() {
+# enter_backup mounts the backup, and changes to its folder of the volume, $from. It refuses a backup that cannot give the target.
+enter_backup() {
 	check_mounted
 	mount_backup
 	descend $backup "${source:+$source/}$path"
@@ -195,20 +233,32 @@ copy() {
 	from=$backup/$source
 	check_database "$from"
 	cd "$from"
-	has_files . || refuse empty
+}
 
-	check_room room -k -k
-	check_room inodes --inodes -i
+leave_backup() {
+	cd /
+	umount $backup
+}
 
+make_entry() {
 	mkdir -p "$work/copy"
 	chmod 00700 "$store" "$work" "$work/copy" # folders would inherit a set-group-ID bit
+}
+
+copy() {
+	enter_backup
+	has_files . || refuse empty
+	check_room room "$(du -s -k "./$path" | cut -f 1)" -k
+	check_room inodes "$(du -s --inodes "./$path" | cut -f 1)" -i
+
+	make_entry
 	# -a alone would drop extended attributes without a word.
 	if [ -n "$path" ]; then
 		cp -a --attributes-only --preserve=xattr --parents "./$path" "$work/copy"
 	else
 		cp -a --attributes-only --preserve=xattr -T . "$work/copy"
 	fi
-	python3 -I -B -c "$program" "./$path" "$work/copy" # without -I, Python would import modules from the volume
+	run_python "$program" "./$path" "$work/copy"
 	sync -f "$work"
 
 	describe "$from" "./$path" "$work/original.list"
@@ -217,10 +267,44 @@ copy() {
 	[ "$original" = "$(sha256sum <"$work/copy.list")" ] || refuse differs
 	rm "$work/original.list" "$work/copy.list"
 	[ "$target" != "$top" ] || rm -rf "$work/copy/.hl-restore" "$work/copy/lost+found"
-	printf '%s' "$target" >"$work/target"
+	printf '%s' "$label" >"$work/target"
+	leave_backup
+}
 
-	cd /
-	umount $backup
+# list writes the list of files that the backup lacks. Of a system disk, it has only the target.
+list() {
+	enter_backup
+	make_entry
+	listed=.
+	[ -n "$volume" ] || listed=./$path
+	find "$listed" -printf "$record_format" >"$work/saved.list"
+	leave_backup
+}
+
+want() {
+	check_mounted
+	make_entry
+	cat >"$work/wanted"
+}
+
+# gather copies the wanted paths that the backup has.
+gather() {
+	enter_backup
+	descend "$from" "${path:+$path/}"
+	needs=$(run_python "$additions" measure "$work/wanted")
+	check_room room "${needs% *}" -k
+	check_room inodes "${needs#* }" -i
+
+	copies=$work/copy/$part_number
+	mkdir "$copies"
+	run_python "$additions" prepare "$work/wanted" "$copies"
+	run_python "$program" . "$copies"
+	sync -f "$work"
+
+	different=$(run_python "$additions" verify "$copies")
+	[ -z "$different" ] || refuse differs
+	printf '%s' "$label" >"$work/target"
+	leave_backup
 }
 
 # scan prints the number of files in the volume's backup and their KiB, and then what the Python script $program says about their
@@ -240,9 +324,7 @@ scan() {
 	cd "./$source"
 	[ -n "$source" ] || set -- .hl-restore lost+found "$@"
 	nice -n 19 python3 -I -B -c "$program" 1800 "$@"
-
-	cd /
-	umount $backup
+	leave_backup
 }
 
 move_entries() {
@@ -256,7 +338,7 @@ copy_permissions() {
 
 # exchange sets the files in an entry's place aside as $2, and puts $1 there. It continues where an earlier attempt has ended.
 exchange() {
-	place=$(cat "${1%/*}/place")
+	read_place "${1%/*}"
 	if [ "$place" = "$top" ]; then # a mount point cannot be renamed
 		if ! exists "$2"; then
 			mkdir -p "$2.part"
@@ -293,15 +375,29 @@ exchange() {
 	fi
 }
 
-# finish_entry completes the exchange of the entry $1, if that has begun.
+# change_paths runs the verb $1 of $additions for the entry $2.
+change_paths() {
+	read_place "$2"
+	cd -P "$top/"
+	run_python "$additions" "$1" "$2" "${place#"$top"}"
+}
+
+# finish_entry completes the exchange or the addition of the entry $1, if that has begun.
 finish_entry() {
+	if exists "$1/adding"; then
+		: >"$1/swapped"
+		change_paths add "$1"
+		[ -s "$1/added" ] || rm "$1/swapped" # there is nothing to undo
+		rm -rf "$1/adding"
+	fi
 	if exists "$1/restoring"; then
 		: >"$1/swapped"
 		exchange "$1/restoring" "$1/replaced"
 	fi
 	if exists "$1/returning"; then
 		# Without this mark, a repeated undo would set aside what has returned.
-		exists "$1/undone" || exists "$(cat "$1/place")" || mkdir "$1/undone"
+		read_place "$1"
+		exists "$1/undone" || exists "$place" || mkdir "$1/undone"
 		exchange "$1/returning" "$1/undone"
 	fi
 	cd /
@@ -316,8 +412,8 @@ overlaps_target() {
 # finish completes the exchanges that were interrupted. A failure ends the script only if that exchange could still change the target.
 finish() {
 	for one in "$store"/*; do
-		exists "$one/restoring" || exists "$one/returning" || continue
-		if overlaps_target "$(cat "$one/place")"; then
+		exists "$one/restoring" || exists "$one/returning" || exists "$one/adding" || continue
+		if read_place "$one" && overlaps_target "$place"; then
 			finish_entry "$one"
 			continue
 		fi
@@ -331,9 +427,33 @@ finish() {
 	done
 }
 
+check_copied() { if [ ! -e "$work/target" ] || [ ! -e "$work/copy" ]; then refuse no-copy; fi; }
+
+# add prints the number of paths that it has added.
+add() {
+	if [ ! -e "$work/added" ]; then # by an earlier attempt
+		check_copied
+		check_place
+		printf '%s' "$target" >"$work/place"
+		sync -f "$work"
+		mv -T "$work/copy" "$work/adding"
+		finish_entry "$work"
+	fi
+	tr -cd '\000' <"$work/added" | wc -c
+}
+
+undo_add() {
+	! exists "$work/undone" || return 0
+	check_place
+	mkdir -p "$work/undoing"
+	change_paths set-aside "$work"
+	mv -T "$work/undoing" "$work/undone"
+	sync -f "$work"
+}
+
 swap() {
 	[ ! -e "$work/swapped" ] || return 0 # by an earlier attempt
-	if [ ! -e "$work/target" ] || [ ! -e "$work/copy" ]; then refuse no-copy; fi
+	check_copied
 	check
 	[ -n "$path" ] || mkdir -p "${volume%/*}/"
 
@@ -376,18 +496,16 @@ undo() {
 
 # discard deletes the copy, and the entry too unless its swap has begun.
 discard() {
-	rm -rf "$work/copy" "$work/original.list" "$work/copy.list"
+	rm -rf "$work/copy" "$work/original.list" "$work/copy.list" "$work/saved.list" "$work/wanted"
 	[ -e "$work/swapped" ] || rm -rf "$work"
 	rmdir "$store" 2>/dev/null || true
 }
 
 [ "$verb" = scan ] || [ ! -L "$store" ] || refuse link .hl-restore
 case $verb in
-check) check ;;
-check-undo) check_undo ;;
-copy) copy ;;
+check | check_place | check_undo | copy | list | want | gather) $verb ;;
 scan) scan "$@" ;;
-swap | undo | discard)
+swap | undo | add | undo_add | discard)
 	finish
 	$verb
 	;;

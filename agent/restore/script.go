@@ -10,11 +10,13 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/homeiac/homelab/agent/filelist"
 	"github.com/homeiac/homelab/agent/guest"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/sys/sh"
+	"github.com/homeiac/homelab/internal/text/filename"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -25,6 +27,8 @@ var (
 	setAsideScript string
 	//go:embed contents.py
 	contentsScript string
+	//go:embed additions.py
+	additionsScript string
 )
 
 // Shell runs scripts as root in a guest.
@@ -38,12 +42,20 @@ type verb string
 
 const (
 	verbCheck     verb = "check"
-	verbCheckUndo verb = "check-undo"
+	verbCheckUndo verb = "check_undo"
 	verbCopy      verb = "copy"
 	verbScan      verb = "scan"
 	verbSwap      verb = "swap"
 	verbUndo      verb = "undo"
 	verbDiscard   verb = "discard"
+
+	// These are for a target that gets only its missing files.
+	verbCheckPlace verb = "check_place"
+	verbList       verb = "list"
+	verbWant       verb = "want"
+	verbGather     verb = "gather"
+	verbAdd        verb = "add"
+	verbUndoAdd    verb = "undo_add"
 )
 
 // exitRefused is the exit code of a refusal in restore.sh.
@@ -66,18 +78,31 @@ type target struct {
 	guest string
 }
 
-// runScript runs a verb of restore.sh that needs no backup.
-func runScript(ctx context.Context, shell Shell, v verb, t target) error {
-	res, err := shell.Run(ctx, locked+t.buildScript(v, ""), nil)
-	if err != nil {
-		return err
+// additionVerbs take the place of other verbs for a target that gets only its missing files.
+var additionVerbs = map[verb]verb{verbCheck: verbCheckPlace, verbCheckUndo: verbCheckPlace, verbSwap: verbAdd, verbUndo: verbUndoAdd}
+
+// runScript runs a verb of restore.sh that needs no backup, and returns its output.
+func runScript(ctx context.Context, shell Shell, v verb, t target) (string, error) {
+	own := v
+	if t.GetAddition() != nil {
+		own = cmp.Or(additionVerbs[v], v)
 	}
-	return t.checkResult(v, res)
+
+	res, err := shell.Run(ctx, locked+t.buildScript(own, ""), nil)
+	if err != nil {
+		return "", err
+	}
+	return strings.TrimSpace(string(res.Stdout)), t.checkResult(v, res)
 }
 
 // copyTarget copies a target from a saved disk into its entry.
 func copyTarget(ctx context.Context, shell Shell, t target, disk savedDisk) error {
-	res, err := runWithDisk(ctx, shell, disk, locked+ownMounts+t.buildScript(verbCopy, contentsScript))
+	return runMounted(ctx, shell, verbCopy, t, disk)
+}
+
+// runMounted runs a verb of restore.sh that copies from a saved disk.
+func runMounted(ctx context.Context, shell Shell, v verb, t target, disk savedDisk) error {
+	res, err := runWithDisk(ctx, shell, disk, locked+ownMounts+t.buildScript(v, contentsScript))
 	if err != nil {
 		return err
 	}
@@ -104,7 +129,15 @@ func asUnsupported(refusal error) error {
 
 // buildScript returns the command for a verb. program is the Python script that the verb needs.
 func (t target) buildScript(v verb, program string) string {
-	args := []string{string(v), t.GetMount(), t.GetEntry(), t.GetVolume(), t.GetPath(), savedDiskFile, t.GetSource(), program}
+	additions := ""
+	if v != verbScan { // a scan needs the room on its command line for the names of databases
+		additions = additionsScript
+	}
+
+	args := []string{
+		string(v), t.GetMount(), t.GetEntry(), t.GetVolume(), filename.Unquote(t.GetPath()), savedDiskFile, t.GetSource(), program,
+		path.Join(t.GetVolume(), t.GetPath()), additions, strconv.Itoa(len(t.GetAddition().GetRead())), filelist.RecordFormat,
+	}
 	for _, name := range t.GetDatabases() {
 		args = append(args, "/"+name)
 	}
@@ -118,7 +151,8 @@ func (t target) checkResult(v verb, res guest.Result) error {
 		kind, details, _ := strings.Cut(strings.TrimSuffix(string(res.Stdout), "\n"), "\n")
 		return errdefs.Errorf(errdefs.ErrRefused, "%s: %v", t.GetName(), t.explainRefusal(kind, strings.Split(details+"\n", "\n")))
 	case res.Exit != 0:
-		return errdefs.Errorf(errdefs.ErrRefused, "%s: the %s has failed, and no file is lost: %s", t.GetName(), v, guest.Tail(res.Stderr, 3))
+		cause := strings.ToValidUTF8(guest.Tail(res.Stderr, 3), "?")
+		return errdefs.Errorf(errdefs.ErrRefused, "%s: the %s has failed, and no file is lost: %s", t.GetName(), v, cause)
 	}
 	return nil
 }
@@ -135,10 +169,15 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 		older = remediation.RestoreFiles.To("to try the backup before this one", t.GetName(), "--from", path.Base(archive))
 	}
 
+	folder := t.volumeName() + filename.Quote(details[0])
 	switch kind {
 	case "missing":
-		listing := cmp.Or(strings.TrimSpace(strings.Join(escapeEntries(details[1:], maxEntries), "\n  ")), "nothing")
-		return remediation.Textf("the backup does not have that path; in %s, it has:\n  %s\nno file was changed\n%v", t.volumeName()+details[0], listing, older)
+		var names []string
+		for _, name := range details[1:min(len(details), 1+maxEntries)] {
+			names = append(names, filename.Quote(name[:min(len(name), maxEntryLength)]))
+		}
+		listing := cmp.Or(strings.TrimSpace(strings.Join(names, "\n  ")), "nothing")
+		return remediation.Textf("the backup does not have that path; in %s, it has:\n  %s\nno file was changed\n%v", folder, listing, older)
 	case "empty":
 		return remediation.Textf("the volume is empty in that backup\n%v", older)
 	case "link":
@@ -148,7 +187,7 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 		return remediation.Textf("it is in use by %s, which would keep the old files\n%v", human.Enumerate(programs), t.stopOrReplaceFix())
 	case "database":
 		return remediation.Textf("it is part of a database, which is only valid with its journal and its other files\n%v",
-			remediation.RestoreFiles.To("restore the whole database", t.volumeName()+details[0]))
+			remediation.RestoreFiles.To("restore the whole database", append([]string{folder}, t.fromArgs()...)...))
 	case "room":
 		needed, _ := strconv.ParseInt(details[0], 10, 64)
 		free, _ := strconv.ParseInt(details[1], 10, 64)
@@ -173,6 +212,14 @@ func (t target) explainRefusal(kind string, details []string) remediation.Text {
 		"has-mount":   "another file system is mounted inside it; unmount that, or restore the folders beside it",
 		"no-copy":     "the copy from the backup is gone, because it was interrupted; run the command again",
 	}[kind], kind))
+}
+
+// fromArgs returns the arguments that take a folder back to the target's backup. An undo has no backup.
+func (t target) fromArgs() []string {
+	if t.GetArchive() == "" {
+		return nil
+	}
+	return []string{"--from", path.Base(t.GetArchive())}
 }
 
 func (t target) largerDiskFix() remediation.Fix {

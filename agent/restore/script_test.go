@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/text/filename"
 	"github.com/homeiac/homelab/test/expect"
 )
 
@@ -57,6 +59,7 @@ var shapes = map[string]shape{
 	"a folder":              {claim, "2026", damage, false},
 	"an odd file":           {claim, oddName + "/" + oddName, damage, false},
 	"an odd folder":         {claim, oddName, damage, false},
+	"a quoted name":         {claim, `2026/"new\nline"`, `rm "$claim"/2026/new*`, false},
 	"a link to the outside": {claim, "2026", `rm -r "$claim/2026"; ln -s /run/outside "$claim/2026"`, false},
 	"a claim":               {claim, "", damage, true},
 	"a deleted claim":       {claim, "", `rm -r "$claim"`, false},
@@ -66,7 +69,7 @@ var shapes = map[string]shape{
 
 // prepare returns the target's files in the backup, and all files of the disk afterwards.
 func (s shape) prepare(g *realGuest) (saved, present []string) {
-	saved = g.files(path.Join(s.volume, s.path))
+	saved = g.files(path.Join(s.volume, filename.Unquote(s.path)))
 	g.backUp()
 	g.sh(s.after)
 	return saved, g.files(disk)
@@ -75,12 +78,12 @@ func (s shape) prepare(g *realGuest) (saved, present []string) {
 func (s shape) restoreAndUndo(g *realGuest) {
 	saved, present := s.prepare(g)
 	full := path.Join(s.volume, s.path)
-	replaced := g.files(full)
+	replaced := g.files(filename.Unquote(full))
 	t := g.target(s.volume, s.path)
 
 	g.restore(t)
 	g.must(t, verbSwap)
-	expect.DeepEqual(g.t, "the restored files", g.files(full), saved)
+	expect.DeepEqual(g.t, "the restored files", g.files(filename.Unquote(full)), saved)
 	expect.DeepEqual(g.t, "the files set aside", g.files(g.setAside()[0].GetFiles()), replaced)
 	expect.Equal(g.t, "the target", g.setAside()[0].GetTarget(), full)
 
@@ -143,6 +146,7 @@ var refusals = map[string]refusal{
 	"the log of SQLite":        {volume: claim, path: "db-wal", before: `touch "$claim/db" "$claim/db-wal"`, says: "part of a database"},
 	"SQLite beside an old log": {volume: claim, path: "db", before: `touch "$claim/db"`, after: `mv "$claim/db" "$claim/db-wal"`, says: "part of a database"},
 	"a file of PostgreSQL":     {volume: claim, path: "2026/empty", before: `touch "$claim/2026/PG_VERSION"`, says: "part of a database"},
+	"a file of LevelDB":        {volume: claim, path: "2026/beach.jpg", before: `cd "$claim/2026"; touch CURRENT MANIFEST-02`, says: "part of a database"},
 	"a full disk":              {volume: claim, before: `head -c 15M /dev/zero >"$claim/large"`, says: "the disk has only"},
 	"a disk without inodes": {volume: claim, before: `cd "$claim"; seq $(($(df -Pi . | awk 'END { print $4 }') * 3 / 5)) | xargs touch`,
 		says: "inodes beside the present files"},
@@ -222,13 +226,13 @@ func (g *realGuest) restoreBelowMissingFolder() {
 
 // restoreOnSystemDisk runs the scripts with the data disk as their root.
 func (g *realGuest) restoreOnSystemDisk() {
-	g.sh(`cd "$disk"; mkdir -p var/lib/storage; mv pvc-1 var/lib/storage`)
+	g.sh(`cd "$disk"; mkdir -p etc var/lib/storage; mv pvc-1 var/lib/storage`)
 	const volume = "/var/lib/storage/pvc-1"
 	saved := g.files(disk + volume)
 	g.backUp()
 	g.sh(`cd "$disk"; rm -r var/lib/storage
 for folder in bin sbin lib lib64 usr etc dev proc; do
-	[ ! -e /$folder ] || { mkdir $folder; mount --rbind /$folder $folder; }
+	[ ! -e /$folder ] || { mkdir -p $folder; mount --rbind /$folder $folder; }
 done
 mkdir run`)
 	g.root = disk
@@ -239,6 +243,16 @@ mkdir run`)
 	expect.DeepEqual(g.t, "the restored files", g.files(disk+volume), saved)
 	g.must(t, verbUndo)
 	expect.DeepEqual(g.t, "the files set aside", g.files(disk+"/.hl-restore/r-1/undone"), saved)
+
+	file := g.target("/", "var/lib/storage/pvc-1/.hidden")
+	file.Mount = "/"
+	g.restore(file)
+	folder := g.target("/", "var/lib/storage")
+	folder.Mount = "/"
+	folder.Addition = &homelabv1.FileAddition{}
+	expect.NoError(g.t, "copyMissing", copyMissing(g.t.Context(), g, folder, g.savedDisk(), nil))
+	g.must(folder, verbSwap)
+	expect.DeepEqual(g.t, "the entries of a folder outside of all volumes", g.files(disk + volume)[1:], saved[1:])
 }
 
 func (g *realGuest) restoreUnderPod() {

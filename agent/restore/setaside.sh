@@ -4,7 +4,7 @@ for top in "$@"; do
 	for entry in "${top%/}"/.hl-restore/*; do
 		[ -e "$entry/swapped" ] || continue
 		aside=
-		for name in replaced undone returning; do # an interrupted undo counts as not done
+		for name in replaced undone returning undoing; do # an interrupted undo counts as not done
 			if [ -e "$entry/$name" ] || [ -L "$entry/$name" ]; then aside=$name; fi
 		done
 

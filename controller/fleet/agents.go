@@ -58,7 +58,7 @@ func (a *Agents) Client(host, address string) (agentv1.AgentServiceClient, error
 			agentv1.AgentService_ResolveImage_FullMethodName, agentv1.AgentService_MayLeave_FullMethodName, agentv1.AgentService_Inspect_FullMethodName,
 			agentv1.AgentService_ListBackups_FullMethodName, agentv1.AgentService_ResolveChannel_FullMethodName,
 			agentv1.AgentService_ProbeAddresses_FullMethodName, agentv1.AgentService_ReadWorkloads_FullMethodName, agentv1.AgentService_CheckCluster_FullMethodName,
-			agentv1.AgentService_DescribeHost_FullMethodName, agentv1.AgentService_SearchFileLists_FullMethodName,
+			agentv1.AgentService_DescribeHost_FullMethodName, agentv1.AgentService_SearchFileLists_FullMethodName, agentv1.AgentService_CompareFolder_FullMethodName,
 		},
 	})
 	if err != nil {

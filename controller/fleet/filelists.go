@@ -3,6 +3,7 @@ package fleet
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -11,6 +12,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
@@ -37,6 +39,43 @@ func (f *Fleet) SearchFileLists(ctx context.Context, t *assess.FileTarget, want 
 		return nil, errors.New("the host agent has answered for other backups")
 	}
 	return resp.GetHistory(), err
+}
+
+// compareTimeout limits the comparison of a folder, for which the guest lists all files of its volume.
+const compareTimeout = 10 * time.Minute
+
+// CompareFolder asks the host of a target's guest how the target differs from some of its backups.
+func (f *Fleet) CompareFolder(
+	ctx context.Context, sp *spec.Spec, t *assess.FileTarget, archives []assess.VolumeArchive, findsMissing bool,
+) (_ *homelabv1.FolderComparison, err error) {
+	req := &agentv1.CompareFolderRequest{
+		Target: &homelabv1.RestoreTarget{Name: t.Name, Mount: t.Mount, Volume: t.Volume, Path: t.Path},
+		Saved:  assess.DescribeSaved(archives), FindsMissing: findsMissing,
+	}
+	if req.Want, err = f.Signer.GuestWant(sp, *t.Guest.Record); err != nil {
+		return nil, err
+	}
+	host := t.Guest.Record.Host
+	client, err := f.Agents.Client(host, f.AddressOf(host))
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	defer cancel()
+	resp, err := client.CompareFolder(ctx, req)
+	if err == nil && !isAboutBackups(resp.GetComparison(), len(archives)) {
+		return nil, errors.New("the host agent has answered for other backups")
+	}
+	return resp.GetComparison(), err
+}
+
+// isAboutBackups reports whether a comparison names only the backups of its question.
+func isAboutBackups(c *homelabv1.FolderComparison, count int) bool {
+	return len(c.GetBackups()) == count && !slices.ContainsFunc(c.GetMissing(), func(missing *homelabv1.MissingFiles) bool {
+		backups := missing.GetBackups()
+		return len(backups) == 0 || slices.Min(backups) < 0 || int(slices.Max(backups)) >= count
+	})
 }
 
 func startOf(a *homelabv1.Archive) *agentv1.BackupStart {

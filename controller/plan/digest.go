@@ -68,6 +68,9 @@ func confirmedFields(s *homelabv1.Step) []string {
 		if s.GetFiles().GetUndo() {
 			fields = append(fields, t.GetEntry())
 		}
+		if t.GetAddition() != nil {
+			fields = append(fields, "adds")
+		}
 	}
 
 	numbers := []int32{int32(s.GetAction()), s.GetVmid(), s.GetGeneration(), s.GetHolderVmid(), int32(s.GetClone()), s.GetTemplateVmid()}

@@ -58,6 +58,11 @@ func IsRefused(p *homelabv1.Plan) bool { return p.GetDigest() == refusedDigest }
 // CheckK3sVersion returns why a node cannot go to the Spec's version of k3s.
 func CheckK3sVersion(st *assess.State) blocker.Reason { return decide.CheckK3sVersion(st) }
 
+// PartialClaims returns the claims of which a restore takes back only a database's folder, and the server that can list their pods.
+func PartialClaims(st *assess.State) (claims []string, server *assess.Guest, _ blocker.Reason) {
+	return decide.PartialClaims(st)
+}
+
 // CheckMembers refuses a restore of files that leaves out claims which must go back with its targets. Otherwise it warns of the
 // members that cannot go back. A plan that only finishes an interrupted restore needs no check.
 func CheckMembers(p *homelabv1.Plan, st *assess.State, members []*homelabv1.ClaimUser) {

@@ -77,10 +77,10 @@ const (
 
 func TestRestoreReplacesPodsOnlyForAWholeClaim(t *testing.T) {
 	for target, want := range map[string][]homelabv1.Action{
-		"apps/photos":                 {copyFiles, swapFiles, replacePods},
-		"apps/photos/":                {copyFiles, swapFiles, replacePods},
-		"apps/photos/2026/it's a.jpg": {copyFiles, swapFiles},
-		"worker:/data/wiki":           {copyFiles, swapFiles},
+		"apps/photos":                    {copyFiles, swapFiles, replacePods},
+		"worker:/opt/stack/compose.yaml": {copyFiles, swapFiles},
+		"apps/photos/2026/it's a.jpg":    {copyFiles, swapFiles},
+		"worker:/data/wiki":              {copyFiles, swapFiles},
 	} {
 		p := newRestoreStory(t, target).planRestore()
 		expect.DeepEqual(t, target+"\n"+render(p), actionsOf(p), want)
@@ -188,7 +188,10 @@ func TestRestoreIsRefusedBeforeItsFirstStep(t *testing.T) {
 		`.hl-restore" is not a target`:          targets("worker:/data/.hl-restore"),
 		"there is no claim apps/wiki":           targets("apps/photos", "apps/wiki"),
 		"there is no guest nas":                 targets("nas:/data"),
-		"not on a mounted data disk of worker":  targets("worker:/etc/hosts"),
+		"the whole system disk of worker":       targets("worker:/"),
+		"/etc has files of k3s itself":          targets("worker:/etc"),
+		"agent/client-ca.crt has files of k3s":  targets("worker:/var/lib/rancher/k3s/agent/client-ca.crt"),
+		`../db" is not a target`:                targets(`apps/photos/"\x2e."/db`),
 		"overlap; name only one":                targets("apps/photos", "apps/photos/2026"),
 		"install its application again":         func(s *restoreStory) { s.deleteClaim() },
 		"no backup is known to have":            func(s *restoreStory) { s.list.Archives = nil },

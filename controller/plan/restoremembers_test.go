@@ -38,6 +38,21 @@ func TestClaimsThatAreOnlyValidTogetherGoBackTogether(t *testing.T) {
 	alone := []*homelabv1.ClaimUser{first}
 	both := []*homelabv1.ClaimUser{first, second}
 	wholePod := func(s *restoreStory) { s.request.Targets = first.GetClaims() }
+	plainPod := []*homelabv1.ClaimUser{ofSet("apps/db-1", "apps/db-1", "apps/wal-1")}
+	withDatabase := func(name string) func(*restoreStory) {
+		found := &homelabv1.FolderComparison{Databases: []*homelabv1.FoundDatabase{{OfServer: true}}}
+		return func(s *restoreStory) {
+			s.request.Folders = map[string]assess.ComparedFolder{name: {FolderComparison: found}}
+		}
+	}
+	folderAt := func(name string) func(*restoreStory) {
+		return func(s *restoreStory) {
+			s.request.Targets = []string{name}
+			s.request.Archive = "3.vma"
+			withDatabase(name)(s)
+		}
+	}
+	onlyFolder := folderAt("apps/db-1/pgdata")
 
 	for name, c := range map[string]struct {
 		members   []*homelabv1.ClaimUser
@@ -50,6 +65,26 @@ func TestClaimsThatAreOnlyValidTogetherGoBackTogether(t *testing.T) {
 		"with its log":    {members: alone, change: wholePod, runs: true},
 		"a plain StatefulSet": {
 			members: []*homelabv1.ClaimUser{{Pod: "apps/db-1", Claims: first.GetClaims()}}, runs: true,
+		},
+		"a database of any pod": {
+			members: []*homelabv1.ClaimUser{ofSet("apps/db-1", "apps/db-1", "apps/wal-1", "apps/nas")}, change: withDatabase("apps/db-1"),
+			want: "hlctl volumes restore apps/db-1 apps/wal-1\n",
+		},
+		"the log of such a database": {
+			members: plainPod, change: withDatabase("apps/wal-1"), want: "hlctl volumes restore apps/db-1 apps/wal-1\n",
+		},
+		"the folder of such a database": {
+			members: plainPod, change: onlyFolder, want: "hlctl volumes restore apps/db-1 apps/wal-1 --from 3.vma\n",
+		},
+		"that folder as a path in its guest": {
+			members: plainPod, change: folderAt("worker:/data/db-1"), want: "hlctl volumes restore apps/db-1 apps/wal-1 --from 3.vma\n",
+		},
+		"the folder of a database with one claim": {members: []*homelabv1.ClaimUser{ofSet("apps/db-1", "apps/db-1", "apps/nas")}, change: onlyFolder, runs: true},
+		"a claim that could not be listed": {
+			members: plainPod, want: "it is unknown whether apps/wal-1 has a database",
+			change: func(s *restoreStory) {
+				s.request.Folders = map[string]assess.ComparedFolder{"apps/wal-1": {Failure: "timeout"}}
+			},
 		},
 		"a claim that members share": {
 			members:   []*homelabv1.ClaimUser{ofSet("apps/db-1", "apps/db-1", "apps/nas"), ofSet("apps/db-2", "apps/db-2", "apps/nas")},

@@ -41,6 +41,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 	l.stage("a test keeps the last good backup", func(l *lab) { lastGoodBackupIsKept(l, messages) })
 	l.stage("a file, a folder and a claim come back, and are undone", filesComeBack)
 	l.stage("a file that the newest backup lacks is listed, and comes back", deletedFileComesBack)
+	l.stage("a folder gets its missing files, on any disk", missingFilesComeBack)
 	l.stage("a backup gives way to a repair", backupGivesWayToARepair)
 	l.stage("an interrupted copy leaves nothing", interruptedCopyLeavesNothing)
 	l.stage("a repair and a backup do not wait for a copy", func(l *lab) {
@@ -62,7 +63,8 @@ func filesComeBack(l *lab) {
 	l.mustSay(l.hlctl("volumes", "restore", "apps/photos/date", "--from", "/mnt/pve/nas/dump/"+newest, "--yes"), 3, "in apps/photos, it has: data")
 
 	l.inGuest("web", `echo new >"/srv/www/it's a page"`)
-	l.mustDo(0, "volumes", "restore", "apps/photos", "web:/srv/www")
+	l.mustSay(l.hlctl("volumes", "restore", "web:/srv/www", "--yes"), 3, "no file of web:/srv/www is missing") // only an earlier backup without a list shows that
+	l.mustDo(0, "volumes", "restore", "apps/photos", "web:/srv/www", "--from", newest)
 	l.mustAnswer("k3s-1", "ls "+restoredFolder, "data")
 	l.mustAnswer("web", "cat /srv/www/*", "old")
 

@@ -111,17 +111,23 @@ func failuresIn(answers string) []string {
 	return slices.DeleteFunc(slices.Collect(strings.Lines(answers)), func(line string) bool { return strings.HasPrefix(line, "ok") })
 }
 
-// restoreFolderOfPlainVM takes a folder of the guest docker back, and undoes that.
+// restoreFolderOfPlainVM takes a folder of the guest docker back, undoes that, and then adds a missing file.
 func (c *cluster) restoreFolderOfPlainVM() {
 	const mount, folder = "/var/lib/docker", "/var/lib/docker/volumes"
 	c.mustInGuest("docker", "mkdir "+folder+"; echo saved >"+folder+"/a; sync")
 	c.backUp("docker")
 	c.mustInGuest("docker", "echo changed >"+folder+"/a; echo added >"+folder+"/b")
 
-	c.hlctl(0, "volumes restore --yes docker:"+folder)
+	c.hlctl(1, "volumes restore --yes docker:"+folder)
+	archive := c.findInOutput(`(vzdump-\S+)`, c.must("hlctl", "volumes", "ls", "docker:"+mount))
+	c.hlctl(0, "volumes restore --yes docker:"+folder+" --from "+archive)
 	expect.Equal(c.t, "the restored files", c.mustInGuest("docker", "cat "+folder+"/*"), "saved\n")
 
 	c.hlctl(0, "volumes restore --yes --undo docker:"+folder)
 	expect.Equal(c.t, "the files after the undo", c.mustInGuest("docker", "cat "+folder+"/*"), "changed\nadded\n")
+
+	c.mustInGuest("docker", "rm "+folder+"/a")
+	c.hlctl(0, "volumes restore --yes docker:"+folder)
+	expect.Equal(c.t, "the files with the missing one", c.mustInGuest("docker", "cat "+folder+"/*"), "saved\nadded\n")
 	c.mustHaveNoRestoreLeftovers("docker", mount)
 }

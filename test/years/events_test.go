@@ -114,6 +114,7 @@ var commandKinds = []kind{
 	{name: "leave", commands: []string{"k3s remove", "k3s join"}, targets: spareNode, lasts: true, begin: (*world).leaveCluster},
 	{name: "pause", commands: []string{"pause", "resume"}, targets: noTarget, lasts: true, begin: (*world).pause},
 	{name: "restore-file", commands: []string{"volumes restore"}, targets: guestWithData, begin: (*world).restoreFile},
+	{name: "restore-folder", targets: guestWithData, begin: (*world).restoreFolder},
 	{name: "doctor", targets: noTarget, begin: func(w *world, _ event) { go w.runDoctor() }},
 	{name: "ctrl-c", targets: noTarget, begin: (*world).pressCtrlC},
 }

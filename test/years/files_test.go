@@ -3,6 +3,7 @@ package years
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sys/sleep"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const fileBytes = 4 << 20
@@ -55,11 +57,12 @@ func (w *world) probeDataDisk(v *memorytest.VM, look *homelabv1.GuestLook) {
 	}
 }
 
-// stagedCopy is a file that a restore has copied beside the present ones.
+// stagedCopy has the files that a restore has copied from one archive beside the present ones.
 type stagedCopy struct {
-	file int
-	call string
-	end  context.CancelFunc
+	files []int
+	entry string
+	call  string
+	end   context.CancelFunc
 }
 
 func (s service) CheckRestore(_ context.Context, req *agentv1.CheckRestoreRequest) (*agentv1.CheckRestoreResponse, error) {
@@ -68,7 +71,36 @@ func (s service) CheckRestore(_ context.Context, req *agentv1.CheckRestoreReques
 	return &agentv1.CheckRestoreResponse{}, err
 }
 
-// CopyFiles tests whole volumes, or copies single files.
+// CompareFolder answers as if each archive had a list. A file has only one version.
+func (s service) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequest) (*agentv1.CompareFolderResponse, error) {
+	w := s.w
+	defer w.lock()()
+	v, err := s.findBootedVM(req.GetWant())
+	if err != nil {
+		return nil, err
+	}
+
+	found := &homelabv1.FolderComparison{IsFolder: path.Join(req.GetTarget().GetVolume(), req.GetTarget().GetPath()) == w.entryOf(v).folder()}
+	missing := map[int]*homelabv1.MissingFiles{}
+	for backup, saved := range req.GetSaved() {
+		i := slices.IndexFunc(w.site.NAS.Archives, func(a *memorytest.Archive) bool { return a.Volid == saved.GetVolid() })
+		found.Backups = append(found.Backups, &homelabv1.ComparedBackup{Listed: i >= 0})
+		if i < 0 || !found.GetIsFolder() {
+			continue
+		}
+
+		for _, file := range xslices.Without(w.filesOf(w.site.NAS.Archives[i].VM), func(file int) bool { return slices.Contains(w.filesOf(v), file) }) {
+			if missing[file] == nil {
+				missing[file] = &homelabv1.MissingFiles{Files: 1, Bytes: fileBytes, Examples: []string{fileName(file)}}
+				found.Missing = append(found.Missing, missing[file])
+			}
+			missing[file].Backups = append(missing[file].Backups, int32(backup))
+		}
+	}
+	return &agentv1.CompareFolderResponse{Comparison: found}, nil
+}
+
+// CopyFiles tests whole volumes, or copies single files, or all that a folder may lack.
 func (s service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
 	ctx, end := context.WithCancel(stream.Context())
 	defer end()
@@ -84,12 +116,14 @@ func (s service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentSe
 	}
 
 	for _, t := range targets {
-		i := slices.IndexFunc(files, func(file int) bool { return fileName(file) == path.Base(t.GetPath()) })
-		if i < 0 {
+		wanted := xslices.Filter(files, func(file int) bool { return t.GetAddition() != nil || fileName(file) == path.Base(t.GetPath()) })
+		if len(wanted) == 0 && t.GetAddition() == nil {
 			return errdefs.Errorf(errdefs.ErrNotFound, "the backup does not have %s", t.GetName())
 		}
-		s.w.withLock(func() { s.w.staged[t.GetEntry()] = stagedCopy{file: files[i], call: req.GetId(), end: end} })
-		defer s.w.withLock(func() { delete(s.w.staged, t.GetEntry()) })
+
+		key := t.GetEntry() + req.GetId()
+		s.w.withLock(func() { s.w.staged[key] = stagedCopy{files: wanted, entry: t.GetEntry(), call: req.GetId(), end: end} })
+		defer s.w.withLock(func() { delete(s.w.staged, key) })
 	}
 
 	if err := stream.Send(&agentv1.CopyFilesResponse{}); err != nil {
@@ -132,13 +166,28 @@ func (s service) EndCopy(_ context.Context, req *agentv1.EndCopyRequest) (*agent
 
 func (w *world) swapFiles(s *guestStep) error {
 	for _, t := range s.GetStep().GetFiles().GetTargets() {
-		staged, found := w.staged[t.GetEntry()]
-		if !found {
+		copies := xslices.Filter(slices.Collect(maps.Values(w.staged)), func(c stagedCopy) bool { return c.entry == t.GetEntry() })
+		if len(copies) == 0 {
 			return errdefs.Errorf(errdefs.ErrNotFound, "the copy of %s is gone", t.GetName())
 		}
-		if !w.dataOf(s.vm).HasFile(staged.file) {
-			w.writeFiles(s.vm, append(w.filesOf(s.vm), staged.file))
+
+		var added []int
+		for _, c := range copies {
+			added = append(added, xslices.Without(c.files, w.dataOf(s.vm).HasFile)...)
+		}
+		if len(added) > 0 {
+			w.writeFiles(s.vm, append(w.filesOf(s.vm), slices.Compact(slices.Sorted(slices.Values(added)))...))
 		}
 	}
 	return nil
+}
+
+// restoreFolder asks for all files that the folder of a deleted file lacks.
+func (w *world) restoreFolder(e event) {
+	guest := w.findEntry(e.target)
+	go func() {
+		if file := w.chooseDeletedFile(guest); file.command != "" {
+			w.hlctl(strings.TrimSuffix(file.command, fileName(file.number)))
+		}
+	}()
 }

@@ -23,7 +23,7 @@ type insides struct {
 	lastFile int
 	// owners has the guest of each VM, by its uuid.
 	owners map[string]*entry
-	// staged has the copies of restores of files, by their entries.
+	// staged has the copies of restores of files, by their entries and calls.
 	staged  map[string]stagedCopy
 	cluster *cluster // nil before the first one
 	sshd    sshd

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/records"
@@ -15,6 +14,7 @@ import (
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/remediation"
+	"github.com/homeiac/homelab/internal/text/filename"
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
@@ -33,6 +33,8 @@ type FilesRequest struct {
 	Listed map[SavedPath]*homelabv1.ListedFile
 	// Indexed has the volume ids of the backups that need not be read in full.
 	Indexed []string
+	// Folders has the comparisons of the targets, and of the other claims of their pods, by FileTarget.Name.
+	Folders map[string]ComparedFolder
 }
 
 // RestoreIDLayout formats the time of a request as its ID.
@@ -58,10 +60,12 @@ func (st *State) FormatTime(at time.Time) string {
 
 // FileTarget is a volume, or a file or folder in a volume, that a person wants back.
 type FileTarget struct {
-	Name  string // as it was typed
+	Name  string // as it was typed, but clean, and quoted as package filename does
 	Guest *Guest
 	Claim string // empty for a data disk or a hostPath
-	// Volume is the folder of the claim or the disk, and Mount the mount point of its disk. Path is below Volume, or empty.
+	// IsBareClaim is true for NAMESPACE/CLAIM without a further slash.
+	IsBareClaim bool
+	// Volume is the folder of the claim or the disk, and Mount the mount point of its disk. Path is below Volume, or empty, and is quoted too.
 	Mount, Volume, Path string
 	// Backups are sorted newest first. Doubt says why there may be more.
 	Archives []VolumeArchive
@@ -102,17 +106,27 @@ func (t *FileTarget) IsWholeClaim() bool { return t.Claim != "" && t.Path == "" 
 
 // FindFileTarget resolves NAMESPACE/CLAIM, a path below that, or GUEST:/PATH.
 func (st *State) FindFileTarget(name string) (*FileTarget, blocker.Reason) {
+	name = filename.Normalize(name)
 	parts := strings.Split(name, "/")
-	if len(parts) < 2 || slices.Contains(parts, "..") || slices.Contains(parts, words.RestoreFolder) || strings.ContainsFunc(name, unicode.IsControl) {
+	if len(parts) < 2 || slices.Contains(parts, "..") || slices.Contains(parts, words.RestoreFolder) {
 		return nil, blocker.Refused(fmt.Sprintf("%q is not a target: write NAMESPACE/CLAIM, a path below that, or GUEST:/PATH, and no \"..\"", name)).With(seeVolumes)
 	}
 
+	isBare := len(parts) == 2
 	name = path.Clean(name)
 	if guest, folder, _ := strings.Cut(name, ":"); strings.HasSuffix(parts[0], ":") {
 		return findGuestTarget(st, name, guest, folder)
 	}
 	parts = append(strings.SplitN(name, "/", 3), "", "")
-	return findClaimTarget(st, name, parts[0]+"/"+parts[1], parts[2])
+	if parts[2] == "" && !isBare {
+		name += "/"
+	}
+
+	t, reason := findClaimTarget(st, name, parts[0]+"/"+parts[1], parts[2])
+	if !reason.Blocks() {
+		t.IsBareClaim = isBare
+	}
+	return t, reason
 }
 
 var seeVolumes = remediation.ListBackups.To("to see the claims and the data disks")
@@ -179,8 +193,15 @@ func findGuestTarget(st *State, name, guest, folder string) (*FileTarget, blocke
 			return volumeTarget(st, name, below, v, nil)
 		}
 	}
-	return nil, blocker.Refused(cmp.Or(folder, "/")+" is not on a mounted data disk of "+guest).With(
-		seeVolumes, remediation.Manual("for other files, see "+words.FilesWithoutHomelab))
+	if folder == "" {
+		return nil, blocker.Refused("the whole system disk of " + guest + " is not a target; name a file or folder on it").With(seeVolumes)
+	}
+
+	disk := g.wholeDisk(diskslot.System)
+	disk.Path = "/"
+	t := &FileTarget{Name: name, Guest: g, Mount: "/", Volume: "/", Path: folder[1:]}
+	t.addArchives(st, disk, false)
+	return t, blocker.Reason{}
 }
 
 // addArchives adds the backups of a volume.

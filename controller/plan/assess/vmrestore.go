@@ -3,6 +3,7 @@ package assess
 import (
 	"cmp"
 	"fmt"
+	"path"
 	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
@@ -157,6 +158,13 @@ func restoreFilesFix(g *Guest, lost []*homelabv1.VolumeStatus) remediation.Fix {
 		if v.GetName() != "" {
 			targets = append(targets, words.TargetOf(v))
 		}
+	}
+
+	isFolder := func(v *homelabv1.VolumeStatus) bool {
+		return v.GetName() != "" && v.GetClaim() == "" && v.GetBackup() != nil
+	}
+	if i := slices.IndexFunc(lost, isFolder); i >= 0 { // its application may have written new settings, which must not stay
+		targets = append(targets, "--from", path.Base(lost[i].GetBackup().GetArchive().GetVolid()))
 	}
 
 	fix := remediation.RestoreFiles.To("then", targets...)

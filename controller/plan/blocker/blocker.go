@@ -132,6 +132,13 @@ func Refused(text string) Reason {
 	return New(homelabv1.NoteKind_NOTE_KIND_REFUSED, text)
 }
 
+// RefusedWith is Refused for a text that names its fixes.
+func RefusedWith(text remediation.Text) Reason {
+	r := Refused(text.Words)
+	r.fixes = &text.Fixes
+	return r
+}
+
 // Skipped returns a reason that lasts while information is missing.
 func Skipped(text string) Reason {
 	return New(homelabv1.NoteKind_NOTE_KIND_SKIPPED, text)

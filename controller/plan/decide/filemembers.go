@@ -23,9 +23,28 @@ type restoreSet struct {
 	req   *assess.FilesRequest
 	work  []fileWork // empty for an undo
 	named []string   // the claims that are targets
-	added []string
+	// partial are the targets that are a database's folder within a claim, or may be one.
+	partial []*assess.FileTarget
+	added   []string
+	// bound has the workloads in which the claims of each pod are only valid together.
+	bound map[string]bool
 	// nights are the requested backups near which all these claims have one, newest first.
 	nights []assess.VolumeArchive
+}
+
+// PartialClaims returns the claims of which a restore takes back only a database's folder, and the server that can list their pods.
+func PartialClaims(st *assess.State) (claims []string, server *assess.Guest, _ blocker.Reason) {
+	p := newPlanner(st)
+	set, reason := newRestoreSet(p, st.Desired.Operation.Files)
+	if reason.Blocks() || len(set.partial) == 0 {
+		return nil, nil, blocker.Reason{}
+	}
+
+	for _, t := range set.partial {
+		claims = append(claims, st.ClaimAround(t))
+	}
+	server, reason = serverFor(p, nil, "no server can list the other claims of the database's pod")
+	return claims, server, reason
 }
 
 // CheckMembers returns why the targets of a restore of files must not go back without further claims of the members. The warnings
@@ -35,6 +54,12 @@ func CheckMembers(st *assess.State, members []*homelabv1.ClaimUser) (refusal blo
 	if refusal.Blocks() {
 		return refusal, nil
 	}
+	set.widenPartial(members)
+	for _, t := range set.partial {
+		if failure := set.req.Folders[t.Name].Failure; failure != "" {
+			return explainUnknownDatabase(t.Name, failure), nil
+		}
+	}
 
 	for _, m := range xslices.Filter(members, set.hasTargetOf) {
 		if refusal := set.completePod(m); refusal.Blocks() {
@@ -42,12 +67,19 @@ func CheckMembers(st *assess.State, members []*homelabv1.ClaimUser) (refusal blo
 		}
 	}
 	for _, m := range xslices.Without(members, set.hasTargetOf) {
-		if own := ownClaimsOf(m, members); !set.tryAddMember(m, own) {
+		isOfTarget := func(other *homelabv1.ClaimUser) bool {
+			return other.GetWorkload() == m.GetWorkload() && set.hasTargetOf(other)
+		}
+		if own := ownClaimsOf(m, members); slices.ContainsFunc(members, isOfTarget) && !set.tryAddMember(m, own) {
 			warnings = append(warnings, set.warnOfMember(m, own))
 		}
 	}
 
-	if len(set.added) > 0 {
+	switch {
+	case len(set.partial) > 0:
+		text := set.partial[0].Name + " has a database, which must go back with all local claims of its pod"
+		return blocker.Refused(text).With(set.commandFix()), warnings
+	case len(set.added) > 0:
 		text := fmt.Sprintf("%s must not go back without %s, because these claims are only valid together",
 			human.Enumerate(set.named), human.Enumerate(set.added))
 		return blocker.Refused(text).With(set.commandFix()), warnings
@@ -56,15 +88,20 @@ func CheckMembers(st *assess.State, members []*homelabv1.ClaimUser) (refusal blo
 }
 
 func newRestoreSet(p *planner, req *assess.FilesRequest) (*restoreSet, blocker.Reason) {
-	set := &restoreSet{p: p, req: req}
+	set := &restoreSet{p: p, req: req, bound: map[string]bool{}}
 	targets, reason := findFileTargets(p, req.Targets)
+	targets = xslices.Without(targets, func(t *assess.FileTarget) bool { return req.Adds(t) || (req.Undo && isAddition(t.LastRestore())) })
 	if !reason.Blocks() && !req.Undo {
 		set.work, reason = chooseVolumeArchives(p, req, targets)
 	}
 
 	for _, t := range targets {
-		if t.Claim != "" && t.Path == "" {
+		switch {
+		case p.ClaimAround(t) == "":
+		case t.Claim != "" && t.Path == "":
 			set.named = append(set.named, t.Claim)
+		case req.Folders[t.Name].HasServerDatabase(), req.Folders[t.Name].Failure != "":
+			set.partial = append(set.partial, t)
 		}
 		set.nights = append(set.nights, xslices.Filter(t.Archives, func(b assess.VolumeArchive) bool { return isRequested(req, b) })...)
 	}
@@ -74,6 +111,22 @@ func newRestoreSet(p *planner, req *assess.FilesRequest) (*restoreSet, blocker.R
 
 	slices.SortStableFunc(set.nights, func(a, b assess.VolumeArchive) int { return b.At().Compare(a.At()) })
 	return set, reason
+}
+
+// widenPartial keeps the folders of databases whose pod has further local claims, and counts their whole claims as targets.
+func (s *restoreSet) widenPartial(members []*homelabv1.ClaimUser) {
+	var widened []*assess.FileTarget
+	for _, t := range s.partial {
+		claim := s.p.ClaimAround(t)
+		for _, m := range members {
+			if slices.Contains(m.GetClaims(), claim) && len(s.p.LocalClaims(m)) > 1 {
+				widened = append(widened, t)
+				s.named = append(s.named, claim)
+				s.bound[m.GetWorkload()] = true
+			}
+		}
+	}
+	s.partial = widened
 }
 
 func nightsWithArchive(nights []assess.VolumeArchive, t *assess.FileTarget) []assess.VolumeArchive {
@@ -86,21 +139,54 @@ func (s *restoreSet) hasTargetOf(m *homelabv1.ClaimUser) bool {
 	return slices.ContainsFunc(m.GetClaims(), func(claim string) bool { return slices.Contains(s.named, claim) })
 }
 
-// completePod adds the other claims of an operator's pod. An undo skips those that were not restored.
+// completePod adds the other claims of an operator's pod, and the other local claims of a pod with a database. An undo skips those that
+// were not restored.
 func (s *restoreSet) completePod(m *homelabv1.ClaimUser) blocker.Reason {
-	if !m.GetOfOperator() {
-		return blocker.Reason{}
+	if reason := s.findBinding(m); reason.Blocks() || !s.bound[m.GetWorkload()] {
+		return reason
 	}
 
-	for _, claim := range m.GetClaims() {
+	for _, claim := range s.boundClaims(m, m.GetClaims()) {
 		if !s.tryAdd([]string{claim}) && !s.req.Undo {
 			text := fmt.Sprintf("the claims of pod %s are only valid together, and %s has no backup from the same night", m.GetPod(), claim)
 			return blocker.Refused(text).With(
 				remediation.ListBackups.To("to see the backups", claim),
-				remediation.Manual("if the pod does not need that claim to go back, have its operator stop the pod, and repeat this command"))
+				remediation.Manual("if the pod does not need that claim to go back, have its owner stop the pod, and repeat this command"))
 		}
 	}
 	return blocker.Reason{}
+}
+
+// findBinding records whether the claims of a pod are only valid together, or returns why that is unknown.
+func (s *restoreSet) findBinding(m *homelabv1.ClaimUser) blocker.Reason {
+	local := s.p.LocalClaims(m)
+	hasDatabase := len(local) > 1 && slices.ContainsFunc(local, func(claim string) bool { return s.req.Folders[claim].HasServerDatabase() })
+	if m.GetOfOperator() || hasDatabase {
+		s.bound[m.GetWorkload()] = true
+	}
+	if s.bound[m.GetWorkload()] || len(local) < 2 {
+		return blocker.Reason{}
+	}
+
+	for _, claim := range local {
+		if failure := s.req.Folders[claim].Failure; failure != "" {
+			return explainUnknownDatabase(claim, failure)
+		}
+	}
+	return blocker.Reason{}
+}
+
+func explainUnknownDatabase(name, failure string) blocker.Reason {
+	return blocker.Skipped("it is unknown whether " + name + " has a database, which must go back with all local claims of its pod: " + failure)
+}
+
+// boundClaims returns those of a pod's claims that must go back together.
+func (s *restoreSet) boundClaims(m *homelabv1.ClaimUser, claims []string) []string {
+	if m.GetOfOperator() {
+		return claims
+	}
+	local := s.p.LocalClaims(m)
+	return xslices.Filter(claims, func(claim string) bool { return slices.Contains(local, claim) })
 }
 
 // ownClaimsOf returns the claims of a member that no other member uses.
@@ -110,10 +196,10 @@ func ownClaimsOf(m *homelabv1.ClaimUser, members []*homelabv1.ClaimUser) []strin
 	})
 }
 
-// tryAddMember reports whether another member can go back. An operator's pod needs all its own claims for that, and another pod needs one.
+// tryAddMember reports whether another member can go back. A pod needs all its own claims for that if they are bound, and otherwise one.
 func (s *restoreSet) tryAddMember(m *homelabv1.ClaimUser, own []string) bool {
-	if m.GetOfOperator() || len(own) == 0 {
-		return s.tryAdd(own)
+	if bound := s.boundClaims(m, own); len(own) == 0 || (s.bound[m.GetWorkload()] && len(bound) > 0) {
+		return s.tryAdd(bound)
 	}
 
 	added := false
@@ -140,7 +226,7 @@ func (s *restoreSet) tryAdd(claims []string) bool {
 			continue
 		}
 
-		if !hasFrom(s.req) && selectArchives(s.p, s.req, t).Blocks() { // with --from, it would add unproven backups
+		if !s.req.HasFrom() && selectArchives(s.p, s.req, t).Blocks() { // with --from, it would add unproven backups
 			return false
 		}
 		if nights = nightsWithArchive(nights, t); len(nights) == 0 {
@@ -153,9 +239,9 @@ func (s *restoreSet) tryAdd(claims []string) bool {
 	return true
 }
 
-// checkOneArchivePerPod refuses to take the claims of an operator's pod from two backups of its VM, which may be from the same night.
+// checkOneArchivePerPod refuses to take the bound claims of a pod from two backups of its VM, which may be from the same night.
 func (s *restoreSet) checkOneArchivePerPod(members []*homelabv1.ClaimUser) blocker.Reason {
-	for _, m := range xslices.Filter(members, (*homelabv1.ClaimUser).GetOfOperator) {
+	for _, m := range xslices.Filter(members, func(m *homelabv1.ClaimUser) bool { return s.bound[m.GetWorkload()] }) {
 		own := xslices.Filter(s.work, func(w fileWork) bool { return w.Path == "" && slices.Contains(m.GetClaims(), w.Claim) })
 		if archives := groupWork(own, func(w fileWork) string { return w.archive.Volid() }); len(archives) > 1 {
 			text := "the claims of pod " + m.GetPod() + " are only valid together, but would come from different backups"
@@ -167,11 +253,20 @@ func (s *restoreSet) checkOneArchivePerPod(members []*homelabv1.ClaimUser) block
 
 // commandFix returns the requested command with the added claims.
 func (s *restoreSet) commandFix() remediation.Fix {
-	args := slices.Concat(s.req.Targets, s.added)
+	var args []string
+	for _, name := range slices.Concat(s.req.Targets, s.added) {
+		if t, reason := s.p.FindFileTarget(name); !reason.Blocks() && slices.Contains(slices.Concat(s.named, s.added), s.p.ClaimAround(t)) {
+			name = s.p.ClaimAround(t) // a path in that claim would overlap it
+		}
+		if !slices.Contains(args, name) {
+			args = append(args, name)
+		}
+	}
+
 	switch {
 	case s.req.Undo:
 		args = append(args, "--undo")
-	case hasFrom(s.req):
+	case s.req.HasFrom():
 		args = append(args, "--from", path.Base(s.nights[0].Volid()))
 	}
 	return remediation.RestoreFiles.To("to include them", args...)

@@ -10,7 +10,6 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -24,7 +23,7 @@ func selectArchives(p *planner, req *assess.FilesRequest, t *assess.FileTarget) 
 		t.Archives[i].Indexed = slices.Contains(req.Indexed, b.Volid())
 	}
 
-	if hasFrom(req) {
+	if req.HasFrom() {
 		if !slices.ContainsFunc(t.Archives, func(b assess.VolumeArchive) bool { return isRequested(req, b) }) {
 			p.AddUnprovenArchives(t)
 		}
@@ -38,25 +37,37 @@ func selectArchives(p *planner, req *assess.FilesRequest, t *assess.FileTarget) 
 	}
 	t.Archives = slices.DeleteFunc(t.Archives, assess.VolumeArchive.Lacks)
 
-	tests := p.TestsOfTarget(t)
-	hasFailed := func(b assess.VolumeArchive) bool {
-		return slices.ContainsFunc(tests, func(test *homelabv1.VolumeTest) bool {
-			return words.OutcomeIn(test, b.Volid()) == homelabv1.TestOutcome_TEST_OUTCOME_FAILED
-		})
-	}
-	t.Failed = xslices.Filter(t.Archives, func(b assess.VolumeArchive) bool { return hasFailed(b) })
+	hasFailed := func(b assess.VolumeArchive) bool { return p.HasFailedIn(t, b) }
+	t.Failed = xslices.Filter(t.Archives, hasFailed)
 	t.Archives = slices.DeleteFunc(t.Archives, hasFailed)
+
+	isEarlier := func(b assess.VolumeArchive) bool { return p.IsOfEarlierSystemDisk(t, b) }
+	earlier := xslices.Filter(t.Archives, isEarlier)
+	t.Archives = slices.DeleteFunc(t.Archives, isEarlier)
 
 	switch {
 	case len(t.Archives) == 0 && len(t.Failed) > 0:
 		return blocker.Refused("each backup that may have " + t.Name + " has failed its test").With(useFailedArchive(t))
+	case len(t.Archives) == 0 && len(earlier) > 0:
+		return explainEarlierSystemDisk(p, req, t, earlier[0])
 	case len(t.Archives) > 0 || len(t.Lacking) == 0:
 		return blocker.Reason{}
 	}
 
 	return blocker.Refused(human.Join("; ", "no backup has "+t.Name+" in its list of files", t.Doubt)).With(
-		remediation.ListBackups.To("to see what its folder has and had", path.Dir(t.Name)+"/"),
+		remediation.ListBackups.To("to see what its folder has and had", path.Dir(path.Clean(t.Name))+"/"),
 		remediation.RestoreFiles.To("to search the newest backup anyway", t.Name, "--from", path.Base(t.Lacking[0].Volid())))
+}
+
+// explainEarlierSystemDisk refuses the files of another installation, which may not fit the present one.
+func explainEarlierSystemDisk(p *planner, req *assess.FilesRequest, t *assess.FileTarget, b assess.VolumeArchive) blocker.Reason {
+	text := fmt.Sprintf("%s is on the system disk, and %s was recreated after the backup of %s", t.Name, t.Guest.Name, p.FormatTime(b.At()))
+	return blocker.Refused(text).With(
+		remediation.RestoreFiles.To("to take it from the earlier system disk anyway", slices.Concat(req.Targets, []string{"--from", path.Base(b.Volid())})...))
+}
+
+func explainFailedArchives(p *planner, t *assess.FileTarget, skipped []assess.VolumeArchive) blocker.Reason {
+	return blocker.Warning("skipped, because " + t.Name + " has failed its test there: the backup of " + listArchiveTimes(p, skipped)).With(useFailedArchive(t))
 }
 
 func useFailedArchive(t *assess.FileTarget) remediation.Fix {
@@ -67,8 +78,7 @@ func useFailedArchive(t *assess.FileTarget) remediation.Fix {
 func noteFailedTests(p *planner, w fileWork) {
 	skipped := xslices.Without(w.Failed, func(b assess.VolumeArchive) bool { return b.At().Before(w.archive.At()) })
 	if len(skipped) > 0 {
-		p.note(w.Guest, blocker.Warning("skipped, because "+w.Name+" has failed its test there: the backup of "+listArchiveTimes(p, skipped)).With(
-			useFailedArchive(w.FileTarget)))
+		p.note(w.Guest, explainFailedArchives(p, w.FileTarget, skipped))
 	}
 
 	for _, test := range p.TestsOfTarget(w.FileTarget) {
@@ -85,7 +95,7 @@ func noteFailedTests(p *planner, w fileWork) {
 // preferIndexed returns the first of the choices, or a later one that has the same files and can be read faster.
 func preferIndexed(req *assess.FilesRequest, choices [][]fileWork) []fileWork {
 	newest := choices[0]
-	if hasFrom(req) {
+	if req.HasFrom() {
 		return newest
 	}
 

@@ -21,6 +21,10 @@ const sameNight = 8 * time.Hour
 
 // chooseVolumeArchives gives each target a backup: the newest that the request allows, and for which all targets have one from that night.
 func chooseVolumeArchives(p *planner, req *assess.FilesRequest, targets []*assess.FileTarget) ([]fileWork, blocker.Reason) {
+	if len(targets) == 0 {
+		return nil, blocker.Reason{}
+	}
+
 	var candidates []assess.VolumeArchive
 	for _, t := range targets {
 		if reason := selectArchives(p, req, t); reason.Blocks() {
@@ -40,7 +44,7 @@ func chooseVolumeArchives(p *planner, req *assess.FilesRequest, targets []*asses
 			distance := func(b assess.VolumeArchive) time.Duration { return b.At().Sub(anchor.At()).Abs() }
 			nearest := slices.MinFunc(t.Archives, func(a, b assess.VolumeArchive) int { return cmp.Compare(distance(a), distance(b)) })
 			if distance(nearest) <= sameNight {
-				work = append(work, fileWork{t, nearest, fmt.Sprintf("%s-%d", req.ID, i+1)})
+				work = append(work, fileWork{FileTarget: t, archive: nearest, entry: fmt.Sprintf("%s-%d", req.ID, i+1)})
 			}
 		}
 		if len(work) == len(targets) {
@@ -48,7 +52,8 @@ func chooseVolumeArchives(p *planner, req *assess.FilesRequest, targets []*asses
 		}
 	}
 	if len(choices) > 0 {
-		return preferIndexed(req, choices), blocker.Reason{}
+		work := preferIndexed(req, choices)
+		return work, checkSystemDisks(p, req, work)
 	}
 
 	text := "no backup matches --from"
@@ -61,13 +66,21 @@ func chooseVolumeArchives(p *planner, req *assess.FilesRequest, targets []*asses
 	return nil, blocker.Refused(text).With(remediation.ListBackups.To("to see the backups", targets[0].Name))
 }
 
+// checkSystemDisks refuses a system disk from before a recreation, unless a person has named its archive.
+func checkSystemDisks(p *planner, req *assess.FilesRequest, work []fileWork) blocker.Reason {
+	for _, w := range work {
+		if req.Archive == "" && p.IsOfEarlierSystemDisk(w.FileTarget, w.archive) {
+			return explainEarlierSystemDisk(p, req, w.FileTarget, w.archive)
+		}
+	}
+	return blocker.Reason{}
+}
+
 func isRequested(req *assess.FilesRequest, b assess.VolumeArchive) bool {
 	isPath := path.IsAbs(req.Archive) && path.Base(req.Archive) == path.Base(b.Volid())
 	isNamed := isPath || slices.Contains([]string{"", b.Volid(), path.Base(b.Volid())}, req.Archive)
 	return isNamed && !b.At().Before(req.Since) && (req.Before.IsZero() || b.At().Before(req.Before))
 }
-
-func hasFrom(req *assess.FilesRequest) bool { return req.Archive != "" || !req.Before.IsZero() }
 
 // checkHasArchives refuses a target without a backup. If a claim was installed again, its newest backup may be of an empty volume, so a
 // person must choose.
@@ -80,14 +93,18 @@ func checkHasArchives(p *planner, req *assess.FilesRequest, t *assess.FileTarget
 
 	switch {
 	case len(t.Archives) == 0:
-		return blocker.Refused(human.Join(": ", "no backup is known to have "+t.Name, t.Doubt)).With(remediation.ListBackups.To("to see the backups of all volumes"))
-	case len(ofDeleted) > 0 && len(ofPresent) > 0 && !hasFrom(req):
+		return explainNoArchive(t)
+	case len(ofDeleted) > 0 && len(ofPresent) > 0 && !req.HasFrom():
 		return blocker.Refused(fmt.Sprintf("the claim %s was deleted and created again, so choose a backup\nthe deleted claim has backups from "+
 			"%s\nthe new claim, which may be empty, has backups from %s",
 			t.Claim, listArchiveTimes(p, ofDeleted), listArchiveTimes(p, ofPresent))).With(from("for the deleted claim", ofDeleted[0]),
 			from("for the new claim", ofPresent[0]))
 	}
 	return blocker.Reason{}
+}
+
+func explainNoArchive(t *assess.FileTarget) blocker.Reason {
+	return blocker.Refused(human.Join(": ", "no backup is known to have "+t.Name, t.Doubt)).With(remediation.ListBackups.To("to see the backups of all volumes"))
 }
 
 func listArchiveTimes(p *planner, backups []assess.VolumeArchive) string {
@@ -102,10 +119,11 @@ func listArchiveTimes(p *planner, backups []assess.VolumeArchive) string {
 // noteOtherArchives says why each backup was chosen, and whether a newer one may exist.
 func noteOtherArchives(p *planner, req *assess.FilesRequest, work []fileWork) {
 	for _, w := range work {
-		if w.Doubt != "" && !hasFrom(req) {
+		noteGoingBack(p, req, w)
+		if w.Doubt != "" && !req.HasFrom() {
 			p.note(w.Guest, blocker.Warning("there may be a newer backup of "+w.Name+": "+w.Doubt))
 		}
-		if hasFrom(req) {
+		if req.HasFrom() {
 			warnOfMissingTarget(p, w)
 		} else {
 			noteFailedTests(p, w)
@@ -114,12 +132,16 @@ func noteOtherArchives(p *planner, req *assess.FilesRequest, work []fileWork) {
 	}
 }
 
-// prepareCopies returns a decision for each archive that a guest needs. They run one after the other.
+// prepareCopies returns a decision for each archive that a guest needs. They run one after the other. A new index displaces another one,
+// so the archives without an index are last.
 func prepareCopies(p *planner, all []fileWork) (copies []Decision, _ blocker.Reason) {
+	isIndexed := func(w fileWork) bool { return w.archive.Indexed }
+	all = slices.Concat(xslices.Filter(all, isIndexed), xslices.Without(all, isIndexed))
+
 	for _, work := range groupWork(all, func(w fileWork) string { return w.Guest.Name + " " + w.archive.Volid() }) {
 		g := work[0].Guest
 		b := work[0].archive
-		files, names := describeWork(work)
+		files := describeWork(work)
 		files.Archive = b.Volid()
 		if obstacle := checkArchiveReadable(g, b); obstacle.Blocks() {
 			return nil, obstacle
@@ -130,22 +152,50 @@ func prepareCopies(p *planner, all []fileWork) (copies []Decision, _ blocker.Rea
 			what = "the deleted claim's backup"
 		}
 		reason := fmt.Sprintf("%s from %s of %s (%s ago) on %s; %s",
-			names, what, p.FormatTime(b.At()), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), estimateCopy(g, b))
+			describeCopied(work), what, p.FormatTime(b.At()), human.Span(p.Now.Sub(b.At())), parse.Storage(b.Volid()), estimateCopy(work))
 		copies = append(copies, Decision{Guest: g, Kind: CopyFiles, Cause: Requested, Reason: reason, Files: files})
 	}
 	return copies, blocker.Reason{}
 }
 
+func describeCopied(work []fileWork) string {
+	var all []string
+	for _, w := range work {
+		switch {
+		case w.missing != nil:
+			all = append(all, describeMissing(w.missing)+" for "+w.Name)
+		case w.addition != nil:
+			all = append(all, "whatever "+w.Name+" lacks")
+		default:
+			all = append(all, w.Name)
+		}
+	}
+	return human.Enumerate(all)
+}
+
 // assumedReadRate is that of a NAS on gigabit Ethernet, in bytes per second.
 const assumedReadRate = 110_000_000
 
-// estimateCopy says about how long a copy takes.
-func estimateCopy(g *assess.Guest, b assess.VolumeArchive) string {
-	perGiB := "about " + estimateRead(1<<30) + " for each GiB of files"
-	if b.Indexed || g.Host.Storages[parse.Storage(b.Volid())].GetType() == "pbs" {
-		return "this takes " + perGiB
+// estimateCopy says about how long the copies from one archive take.
+func estimateCopy(work []fileWork) string {
+	forFiles := "about " + estimateRead(1<<30) + " for each GiB of files"
+	if !slices.ContainsFunc(work, func(w fileWork) bool { return w.missing == nil }) {
+		var bytes int64
+		for _, w := range work {
+			bytes += w.missing.GetBytes()
+		}
+		forFiles = "about " + estimateRead(bytes) + " for the files"
 	}
-	return "this takes about " + estimateRead(b.GetArchive().GetBytes()) + " to read the archive once, and then " + perGiB
+
+	b := work[0].archive
+	if b.Indexed || isOnBackupServer(work[0].Guest, b) {
+		return "this takes " + forFiles
+	}
+	return "this takes about " + estimateRead(b.GetArchive().GetBytes()) + " to read the archive once, and then " + forFiles
+}
+
+func isOnBackupServer(g *assess.Guest, b assess.VolumeArchive) bool {
+	return g.Host.Storages[parse.Storage(b.Volid())].GetType() == "pbs"
 }
 
 func estimateRead(bytes int64) string {

@@ -2157,7 +2157,7 @@ type RestoreTarget struct {
 	Mount string `protobuf:"bytes,3,opt,name=mount,proto3" json:"mount,omitempty"`
 	// The folder of the volume now.
 	Volume string `protobuf:"bytes,4,opt,name=volume,proto3" json:"volume,omitempty"`
-	// The path below that folder; empty for the whole volume.
+	// The path below that folder; empty for the whole volume. A name that is no printable text is quoted, as hlctl volumes ls prints it.
 	Path string `protobuf:"bytes,5,opt,name=path,proto3" json:"path,omitempty"`
 	// The slot of the disk in the backup.
 	SourceSlot string `protobuf:"bytes,6,opt,name=source_slot,json=sourceSlot,proto3" json:"source_slot,omitempty"`
@@ -2168,7 +2168,11 @@ type RestoreTarget struct {
 	// The volume id of the backup before the chosen one, as advice if that lacks the path; empty if there is none.
 	EarlierArchive string `protobuf:"bytes,9,opt,name=earlier_archive,json=earlierArchive,proto3" json:"earlier_archive,omitempty"`
 	// For a test, the files below the volume's folder that were SQLite databases. One that has lost its header is damaged.
-	Databases     []string `protobuf:"bytes,10,rep,name=databases,proto3" json:"databases,omitempty"`
+	Databases []string `protobuf:"bytes,10,rep,name=databases,proto3" json:"databases,omitempty"`
+	// Set if only the missing files are added, or if such a restore is undone.
+	Addition *FileAddition `protobuf:"bytes,11,opt,name=addition,proto3" json:"addition,omitempty"`
+	// The volume id of the backup to which advice takes the target back; empty for an undo.
+	Archive       string `protobuf:"bytes,12,opt,name=archive,proto3" json:"archive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2271,6 +2275,20 @@ func (x *RestoreTarget) GetDatabases() []string {
 		return x.Databases
 	}
 	return nil
+}
+
+func (x *RestoreTarget) GetAddition() *FileAddition {
+	if x != nil {
+		return x.Addition
+	}
+	return nil
+}
+
+func (x *RestoreTarget) GetArchive() string {
+	if x != nil {
+		return x.Archive
+	}
+	return ""
 }
 
 // ArchiveChange changes the notes and the protection of an archive.
@@ -2497,7 +2515,7 @@ var File_homelab_v1_backup_proto protoreflect.FileDescriptor
 const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"\x17homelab/v1/backup.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16homelab/v1/guest.proto\"}\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x19homelab/v1/filelist.proto\x1a\x16homelab/v1/guest.proto\"}\n" +
 	"\vBackupPlace\x12\x16\n" +
 	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x15\n" +
 	"\x06s3_url\x18\x02 \x01(\tR\x05s3Url\x12%\n" +
@@ -2672,7 +2690,7 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\rOutcomesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\x0e2\x17.homelab.v1.TestOutcomeR\x05value:\x028\x01B\x11\n" +
-	"\x0f_accepted_files\"\x91\x02\n" +
+	"\x0f_accepted_files\"\xe1\x02\n" +
 	"\rRestoreTarget\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x14\n" +
@@ -2685,7 +2703,9 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\x05entry\x18\b \x01(\tR\x05entry\x12'\n" +
 	"\x0fearlier_archive\x18\t \x01(\tR\x0eearlierArchive\x12\x1c\n" +
 	"\tdatabases\x18\n" +
-	" \x03(\tR\tdatabases\"\x8a\x01\n" +
+	" \x03(\tR\tdatabases\x124\n" +
+	"\baddition\x18\v \x01(\v2\x18.homelab.v1.FileAdditionR\baddition\x12\x18\n" +
+	"\aarchive\x18\f \x01(\tR\aarchive\"\x8a\x01\n" +
 	"\rArchiveChange\x123\n" +
 	"\aarchive\x18\x01 \x01(\v2\x19.homelab.v1.JudgedArchiveR\aarchive\x12\x14\n" +
 	"\x05words\x18\x02 \x03(\tR\x05words\x12\x1c\n" +
@@ -2780,6 +2800,7 @@ var file_homelab_v1_backup_proto_goTypes = []any{
 	nil,                           // 28: homelab.v1.VolumeTest.OutcomesEntry
 	(*timestamppb.Timestamp)(nil), // 29: google.protobuf.Timestamp
 	(*DiskMount)(nil),             // 30: homelab.v1.DiskMount
+	(*FileAddition)(nil),          // 31: homelab.v1.FileAddition
 }
 var file_homelab_v1_backup_proto_depIdxs = []int32{
 	29, // 0: homelab.v1.Archive.at:type_name -> google.protobuf.Timestamp
@@ -2810,17 +2831,18 @@ var file_homelab_v1_backup_proto_depIdxs = []int32{
 	29, // 25: homelab.v1.VolumeTest.passed:type_name -> google.protobuf.Timestamp
 	18, // 26: homelab.v1.VolumeTest.good:type_name -> homelab.v1.ArchiveTime
 	28, // 27: homelab.v1.VolumeTest.outcomes:type_name -> homelab.v1.VolumeTest.OutcomesEntry
-	9,  // 28: homelab.v1.ArchiveChange.archive:type_name -> homelab.v1.JudgedArchive
-	24, // 29: homelab.v1.FileLoss.had:type_name -> homelab.v1.FileTotals
-	24, // 30: homelab.v1.FileLoss.left:type_name -> homelab.v1.FileTotals
-	29, // 31: homelab.v1.FileLoss.noticed:type_name -> google.protobuf.Timestamp
-	18, // 32: homelab.v1.FileLoss.held:type_name -> homelab.v1.ArchiveTime
-	3,  // 33: homelab.v1.VolumeTest.OutcomesEntry.value:type_name -> homelab.v1.TestOutcome
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	31, // 28: homelab.v1.RestoreTarget.addition:type_name -> homelab.v1.FileAddition
+	9,  // 29: homelab.v1.ArchiveChange.archive:type_name -> homelab.v1.JudgedArchive
+	24, // 30: homelab.v1.FileLoss.had:type_name -> homelab.v1.FileTotals
+	24, // 31: homelab.v1.FileLoss.left:type_name -> homelab.v1.FileTotals
+	29, // 32: homelab.v1.FileLoss.noticed:type_name -> google.protobuf.Timestamp
+	18, // 33: homelab.v1.FileLoss.held:type_name -> homelab.v1.ArchiveTime
+	3,  // 34: homelab.v1.VolumeTest.OutcomesEntry.value:type_name -> homelab.v1.TestOutcome
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_backup_proto_init() }
@@ -2828,6 +2850,7 @@ func file_homelab_v1_backup_proto_init() {
 	if File_homelab_v1_backup_proto != nil {
 		return
 	}
+	file_homelab_v1_filelist_proto_init()
 	file_homelab_v1_guest_proto_init()
 	file_homelab_v1_backup_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}

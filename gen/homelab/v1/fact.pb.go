@@ -124,6 +124,8 @@ const (
 	Cause_CAUSE_NO_ANSWER Cause = 760
 	// The plan adopts a restored VM. A second stage then returns the guest to service.
 	Cause_CAUSE_RESTORED Cause = 780
+	// A folder lacks no file of its backups, but has changed files, which only going back in time restores.
+	Cause_CAUSE_NOTHING_MISSING Cause = 1040
 	// The note says how to restore lost volumes. People read it before the guest's other notes.
 	Cause_CAUSE_HAS_BACKUP Cause = 781
 	// The cluster cannot go to the version of k3s that the Spec sets.
@@ -157,6 +159,7 @@ var (
 		1160: "CAUSE_RETENTION_STAYS",
 		760:  "CAUSE_NO_ANSWER",
 		780:  "CAUSE_RESTORED",
+		1040: "CAUSE_NOTHING_MISSING",
 		781:  "CAUSE_HAS_BACKUP",
 		810:  "CAUSE_VERSION_REFUSED",
 		950:  "CAUSE_UNMOUNTS_CLAIMS",
@@ -183,6 +186,7 @@ var (
 		"CAUSE_RETENTION_STAYS":      1160,
 		"CAUSE_NO_ANSWER":            760,
 		"CAUSE_RESTORED":             780,
+		"CAUSE_NOTHING_MISSING":      1040,
 		"CAUSE_HAS_BACKUP":           781,
 		"CAUSE_VERSION_REFUSED":      810,
 		"CAUSE_UNMOUNTS_CLAIMS":      950,
@@ -295,7 +299,7 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x11TRUTH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tTRUTH_YES\x10\x01\x12\f\n" +
 	"\bTRUTH_NO\x10\x02\x12\x11\n" +
-	"\rTRUTH_UNKNOWN\x10\x03*\xca\x04\n" +
+	"\rTRUTH_UNKNOWN\x10\x03*\xe6\x04\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vCAUSE_OTHER\x10\x01\x12\x1b\n" +
@@ -317,7 +321,8 @@ const file_homelab_v1_fact_proto_rawDesc = "" +
 	"\x17CAUSE_SNAPSHOT_UNUSABLE\x10\xee\x05\x12\x1a\n" +
 	"\x15CAUSE_RETENTION_STAYS\x10\x88\t\x12\x14\n" +
 	"\x0fCAUSE_NO_ANSWER\x10\xf8\x05\x12\x13\n" +
-	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x15\n" +
+	"\x0eCAUSE_RESTORED\x10\x8c\x06\x12\x1a\n" +
+	"\x15CAUSE_NOTHING_MISSING\x10\x90\b\x12\x15\n" +
 	"\x10CAUSE_HAS_BACKUP\x10\x8d\x06\x12\x1a\n" +
 	"\x15CAUSE_VERSION_REFUSED\x10\xaa\x06\x12\x1a\n" +
 	"\x15CAUSE_UNMOUNTS_CLAIMS\x10\xb6\a\x12\x17\n" +

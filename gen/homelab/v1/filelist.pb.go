@@ -259,6 +259,426 @@ func (x *FolderEntry) GetBackup() int32 {
 	return 0
 }
 
+// SavedFolder is a folder in a backup.
+type SavedFolder struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The backup's volume id.
+	Volid string `protobuf:"bytes,1,opt,name=volid,proto3" json:"volid,omitempty"`
+	// Its VM.
+	Vmid int32 `protobuf:"varint,2,opt,name=vmid,proto3" json:"vmid,omitempty"`
+	// When it began.
+	At *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`
+	// The absolute path of the folder in the guest at that time.
+	Path          string `protobuf:"bytes,4,opt,name=path,proto3" json:"path,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SavedFolder) Reset() {
+	*x = SavedFolder{}
+	mi := &file_homelab_v1_filelist_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SavedFolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SavedFolder) ProtoMessage() {}
+
+func (x *SavedFolder) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_filelist_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SavedFolder.ProtoReflect.Descriptor instead.
+func (*SavedFolder) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_filelist_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SavedFolder) GetVolid() string {
+	if x != nil {
+		return x.Volid
+	}
+	return ""
+}
+
+func (x *SavedFolder) GetVmid() int32 {
+	if x != nil {
+		return x.Vmid
+	}
+	return 0
+}
+
+func (x *SavedFolder) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
+func (x *SavedFolder) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+// FolderComparison says how a path in a guest differs from its backups. Its paths are below that path, and quoted as a target is.
+type FolderComparison struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the path is a folder now. Otherwise only the backups and the databases are set.
+	IsFolder bool `protobuf:"varint,1,opt,name=is_folder,json=isFolder,proto3" json:"is_folder,omitempty"`
+	// The result for each backup, in the order of the question.
+	Backups []*ComparedBackup `protobuf:"bytes,2,rep,name=backups,proto3" json:"backups,omitempty"`
+	// What is missing, if the question asks for that.
+	Missing []*MissingFiles `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	// The databases that the folder has or had. The list is limited.
+	Databases []*FoundDatabase `protobuf:"bytes,4,rep,name=databases,proto3" json:"databases,omitempty"`
+	// The topmost folders without a database, if the folder has one. The list is limited.
+	BesideDatabases []string `protobuf:"bytes,5,rep,name=beside_databases,json=besideDatabases,proto3" json:"beside_databases,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *FolderComparison) Reset() {
+	*x = FolderComparison{}
+	mi := &file_homelab_v1_filelist_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FolderComparison) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FolderComparison) ProtoMessage() {}
+
+func (x *FolderComparison) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_filelist_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FolderComparison.ProtoReflect.Descriptor instead.
+func (*FolderComparison) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_filelist_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FolderComparison) GetIsFolder() bool {
+	if x != nil {
+		return x.IsFolder
+	}
+	return false
+}
+
+func (x *FolderComparison) GetBackups() []*ComparedBackup {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *FolderComparison) GetMissing() []*MissingFiles {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+func (x *FolderComparison) GetDatabases() []*FoundDatabase {
+	if x != nil {
+		return x.Databases
+	}
+	return nil
+}
+
+func (x *FolderComparison) GetBesideDatabases() []string {
+	if x != nil {
+		return x.BesideDatabases
+	}
+	return nil
+}
+
+// ComparedBackup compares the present files of a folder with one backup.
+type ComparedBackup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the backup has a complete list of the folder.
+	Listed bool `protobuf:"varint,1,opt,name=listed,proto3" json:"listed,omitempty"`
+	// How many files have another type, size or time in that list.
+	ChangedFiles int64 `protobuf:"varint,2,opt,name=changed_files,json=changedFiles,proto3" json:"changed_files,omitempty"`
+	// How many files were written or moved since the backup began. This needs no list.
+	NewerFiles    int64 `protobuf:"varint,3,opt,name=newer_files,json=newerFiles,proto3" json:"newer_files,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ComparedBackup) Reset() {
+	*x = ComparedBackup{}
+	mi := &file_homelab_v1_filelist_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ComparedBackup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ComparedBackup) ProtoMessage() {}
+
+func (x *ComparedBackup) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_filelist_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ComparedBackup.ProtoReflect.Descriptor instead.
+func (*ComparedBackup) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_filelist_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ComparedBackup) GetListed() bool {
+	if x != nil {
+		return x.Listed
+	}
+	return false
+}
+
+func (x *ComparedBackup) GetChangedFiles() int64 {
+	if x != nil {
+		return x.ChangedFiles
+	}
+	return 0
+}
+
+func (x *ComparedBackup) GetNewerFiles() int64 {
+	if x != nil {
+		return x.NewerFiles
+	}
+	return 0
+}
+
+// MissingFiles are the missing files and folders that the same backups can give.
+type MissingFiles struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The indexes of the newest backup that has them, and of the earlier ones with the same versions.
+	Backups []int32 `protobuf:"varint,1,rep,packed,name=backups,proto3" json:"backups,omitempty"`
+	// The number of files, with those in missing folders.
+	Files int64 `protobuf:"varint,2,opt,name=files,proto3" json:"files,omitempty"`
+	// Their size in bytes.
+	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// The first few paths. That of a folder ends with a slash.
+	Examples      []string `protobuf:"bytes,4,rep,name=examples,proto3" json:"examples,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingFiles) Reset() {
+	*x = MissingFiles{}
+	mi := &file_homelab_v1_filelist_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingFiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingFiles) ProtoMessage() {}
+
+func (x *MissingFiles) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_filelist_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingFiles.ProtoReflect.Descriptor instead.
+func (*MissingFiles) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_filelist_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MissingFiles) GetBackups() []int32 {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *MissingFiles) GetFiles() int64 {
+	if x != nil {
+		return x.Files
+	}
+	return 0
+}
+
+func (x *MissingFiles) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MissingFiles) GetExamples() []string {
+	if x != nil {
+		return x.Examples
+	}
+	return nil
+}
+
+// FoundDatabase is a set of files that are only valid together.
+type FoundDatabase struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Its folder, or the file of an SQLite database; empty for the compared folder itself.
+	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	// Whether that path exists now.
+	Exists bool `protobuf:"varint,2,opt,name=exists,proto3" json:"exists,omitempty"`
+	// Whether it belongs to PostgreSQL, MySQL or MongoDB, which may keep other parts in other claims.
+	OfServer      bool `protobuf:"varint,3,opt,name=of_server,json=ofServer,proto3" json:"of_server,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoundDatabase) Reset() {
+	*x = FoundDatabase{}
+	mi := &file_homelab_v1_filelist_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoundDatabase) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoundDatabase) ProtoMessage() {}
+
+func (x *FoundDatabase) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_filelist_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoundDatabase.ProtoReflect.Descriptor instead.
+func (*FoundDatabase) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_filelist_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FoundDatabase) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *FoundDatabase) GetExists() bool {
+	if x != nil {
+		return x.Exists
+	}
+	return false
+}
+
+func (x *FoundDatabase) GetOfServer() bool {
+	if x != nil {
+		return x.OfServer
+	}
+	return false
+}
+
+// FileAddition makes a restore add the missing files of a folder, and replace nothing.
+type FileAddition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For a copy, the backups that the plan has compared, newest first. Without any, the copy lists the files of its own backup.
+	Compared []*SavedFolder `protobuf:"bytes,1,rep,name=compared,proto3" json:"compared,omitempty"`
+	// The indexes of the backups that the restore has read before, and last that of this copy's backup.
+	Read []int32 `protobuf:"varint,2,rep,packed,name=read,proto3" json:"read,omitempty"`
+	// For a copy that lists its own backup, the comparison with the newest backup, if that has a list.
+	Newest        *ComparedBackup `protobuf:"bytes,3,opt,name=newest,proto3" json:"newest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileAddition) Reset() {
+	*x = FileAddition{}
+	mi := &file_homelab_v1_filelist_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileAddition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileAddition) ProtoMessage() {}
+
+func (x *FileAddition) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_v1_filelist_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileAddition.ProtoReflect.Descriptor instead.
+func (*FileAddition) Descriptor() ([]byte, []int) {
+	return file_homelab_v1_filelist_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FileAddition) GetCompared() []*SavedFolder {
+	if x != nil {
+		return x.Compared
+	}
+	return nil
+}
+
+func (x *FileAddition) GetRead() []int32 {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+func (x *FileAddition) GetNewest() *ComparedBackup {
+	if x != nil {
+		return x.Newest
+	}
+	return nil
+}
+
 var File_homelab_v1_filelist_proto protoreflect.FileDescriptor
 
 const file_homelab_v1_filelist_proto_rawDesc = "" +
@@ -282,7 +702,36 @@ const file_homelab_v1_filelist_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12*\n" +
 	"\x04live\x18\x02 \x01(\v2\x16.homelab.v1.ListedFileR\x04live\x12,\n" +
 	"\x05saved\x18\x03 \x01(\v2\x16.homelab.v1.ListedFileR\x05saved\x12\x16\n" +
-	"\x06backup\x18\x04 \x01(\x05R\x06backupB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
+	"\x06backup\x18\x04 \x01(\x05R\x06backup\"w\n" +
+	"\vSavedFolder\x12\x14\n" +
+	"\x05volid\x18\x01 \x01(\tR\x05volid\x12\x12\n" +
+	"\x04vmid\x18\x02 \x01(\x05R\x04vmid\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x12\n" +
+	"\x04path\x18\x04 \x01(\tR\x04path\"\xfd\x01\n" +
+	"\x10FolderComparison\x12\x1b\n" +
+	"\tis_folder\x18\x01 \x01(\bR\bisFolder\x124\n" +
+	"\abackups\x18\x02 \x03(\v2\x1a.homelab.v1.ComparedBackupR\abackups\x122\n" +
+	"\amissing\x18\x03 \x03(\v2\x18.homelab.v1.MissingFilesR\amissing\x127\n" +
+	"\tdatabases\x18\x04 \x03(\v2\x19.homelab.v1.FoundDatabaseR\tdatabases\x12)\n" +
+	"\x10beside_databases\x18\x05 \x03(\tR\x0fbesideDatabases\"n\n" +
+	"\x0eComparedBackup\x12\x16\n" +
+	"\x06listed\x18\x01 \x01(\bR\x06listed\x12#\n" +
+	"\rchanged_files\x18\x02 \x01(\x03R\fchangedFiles\x12\x1f\n" +
+	"\vnewer_files\x18\x03 \x01(\x03R\n" +
+	"newerFiles\"p\n" +
+	"\fMissingFiles\x12\x18\n" +
+	"\abackups\x18\x01 \x03(\x05R\abackups\x12\x14\n" +
+	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1a\n" +
+	"\bexamples\x18\x04 \x03(\tR\bexamples\"X\n" +
+	"\rFoundDatabase\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x16\n" +
+	"\x06exists\x18\x02 \x01(\bR\x06exists\x12\x1b\n" +
+	"\tof_server\x18\x03 \x01(\bR\bofServer\"\x8b\x01\n" +
+	"\fFileAddition\x123\n" +
+	"\bcompared\x18\x01 \x03(\v2\x17.homelab.v1.SavedFolderR\bcompared\x12\x12\n" +
+	"\x04read\x18\x02 \x03(\x05R\x04read\x122\n" +
+	"\x06newest\x18\x03 \x01(\v2\x1a.homelab.v1.ComparedBackupR\x06newestB5Z3github.com/homeiac/homelab/gen/homelab/v1;homelabv1b\x06proto3"
 
 var (
 	file_homelab_v1_filelist_proto_rawDescOnce sync.Once
@@ -296,28 +745,40 @@ func file_homelab_v1_filelist_proto_rawDescGZIP() []byte {
 	return file_homelab_v1_filelist_proto_rawDescData
 }
 
-var file_homelab_v1_filelist_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_homelab_v1_filelist_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_homelab_v1_filelist_proto_goTypes = []any{
 	(*FileHistory)(nil),           // 0: homelab.v1.FileHistory
 	(*ListedFile)(nil),            // 1: homelab.v1.ListedFile
 	(*FolderEntry)(nil),           // 2: homelab.v1.FolderEntry
-	(Truth)(0),                    // 3: homelab.v1.Truth
-	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
+	(*SavedFolder)(nil),           // 3: homelab.v1.SavedFolder
+	(*FolderComparison)(nil),      // 4: homelab.v1.FolderComparison
+	(*ComparedBackup)(nil),        // 5: homelab.v1.ComparedBackup
+	(*MissingFiles)(nil),          // 6: homelab.v1.MissingFiles
+	(*FoundDatabase)(nil),         // 7: homelab.v1.FoundDatabase
+	(*FileAddition)(nil),          // 8: homelab.v1.FileAddition
+	(Truth)(0),                    // 9: homelab.v1.Truth
+	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
 }
 var file_homelab_v1_filelist_proto_depIdxs = []int32{
-	1, // 0: homelab.v1.FileHistory.backups:type_name -> homelab.v1.ListedFile
-	1, // 1: homelab.v1.FileHistory.live:type_name -> homelab.v1.ListedFile
-	2, // 2: homelab.v1.FileHistory.entries:type_name -> homelab.v1.FolderEntry
-	3, // 3: homelab.v1.ListedFile.exists:type_name -> homelab.v1.Truth
-	4, // 4: homelab.v1.ListedFile.modified:type_name -> google.protobuf.Timestamp
-	4, // 5: homelab.v1.ListedFile.changed:type_name -> google.protobuf.Timestamp
-	1, // 6: homelab.v1.FolderEntry.live:type_name -> homelab.v1.ListedFile
-	1, // 7: homelab.v1.FolderEntry.saved:type_name -> homelab.v1.ListedFile
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	1,  // 0: homelab.v1.FileHistory.backups:type_name -> homelab.v1.ListedFile
+	1,  // 1: homelab.v1.FileHistory.live:type_name -> homelab.v1.ListedFile
+	2,  // 2: homelab.v1.FileHistory.entries:type_name -> homelab.v1.FolderEntry
+	9,  // 3: homelab.v1.ListedFile.exists:type_name -> homelab.v1.Truth
+	10, // 4: homelab.v1.ListedFile.modified:type_name -> google.protobuf.Timestamp
+	10, // 5: homelab.v1.ListedFile.changed:type_name -> google.protobuf.Timestamp
+	1,  // 6: homelab.v1.FolderEntry.live:type_name -> homelab.v1.ListedFile
+	1,  // 7: homelab.v1.FolderEntry.saved:type_name -> homelab.v1.ListedFile
+	10, // 8: homelab.v1.SavedFolder.at:type_name -> google.protobuf.Timestamp
+	5,  // 9: homelab.v1.FolderComparison.backups:type_name -> homelab.v1.ComparedBackup
+	6,  // 10: homelab.v1.FolderComparison.missing:type_name -> homelab.v1.MissingFiles
+	7,  // 11: homelab.v1.FolderComparison.databases:type_name -> homelab.v1.FoundDatabase
+	3,  // 12: homelab.v1.FileAddition.compared:type_name -> homelab.v1.SavedFolder
+	5,  // 13: homelab.v1.FileAddition.newest:type_name -> homelab.v1.ComparedBackup
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_filelist_proto_init() }
@@ -332,7 +793,7 @@ func file_homelab_v1_filelist_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_filelist_proto_rawDesc), len(file_homelab_v1_filelist_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

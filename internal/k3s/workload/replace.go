@@ -39,8 +39,8 @@ func (c *Cluster) WhyNotReplaceable(claims []string) remediation.Text {
 	return remediation.Text{}
 }
 
-// MembersOf returns the pods with claims of each StatefulSet and each operator's workload that uses one of the claims. Owners must
-// have the StatefulSets.
+// MembersOf returns the pods that use one of the claims, and the other pods with claims of their StatefulSets and operators' workloads.
+// Owners must have the StatefulSets.
 func (c *Cluster) MembersOf(claims []string) (members []*homelabv1.ClaimUser) {
 	affected := map[ID]bool{}
 	for _, p := range c.usersOf(claims) {
@@ -50,7 +50,7 @@ func (c *Cluster) MembersOf(claims []string) (members []*homelabv1.ClaimUser) {
 	}
 
 	for _, p := range c.Pods {
-		if id, ofOperator := c.groupOf(p); affected[id] && p.HasClaim() && !p.isFinished() {
+		if id, ofOperator := c.groupOf(p); p.usesAny(claims) || (affected[id] && p.HasClaim() && !p.isFinished()) {
 			members = append(members, &homelabv1.ClaimUser{Pod: p.Path(), Workload: id.String(), Claims: distinct(p.claims()), OfOperator: ofOperator})
 		}
 	}

@@ -36,7 +36,7 @@ func TestClaimsAreRestoredOnlyIfTheirPodsReturn(t *testing.T) {
 	}
 }
 
-func TestMembersAreThePodsOfAStatefulSetOrAnOperator(t *testing.T) {
+func TestMembersAreAClaimsUsersAndTheOtherPodsOfTheirStatefulSetOrOperator(t *testing.T) {
 	ofSet := func(name string) string {
 		return "metadata: {ownerReferences: [{apiVersion: apps/v1, kind: StatefulSet, name: " + name + "}]}"
 	}
@@ -44,7 +44,7 @@ func TestMembersAreThePodsOfAStatefulSetOrAnOperator(t *testing.T) {
 	sets := []workload.Owner{wt.Object[workload.Owner](fmt.Sprintf(operated, "one")), wt.Object[workload.Owner](fmt.Sprintf(operated, "two"))}
 
 	for name, tc := range map[string]struct{ first, second, want string }{
-		"a Deployment":             {"", "", ""},
+		"a Deployment":             {"", "", "[home/first] false "},
 		"a StatefulSet":            {ofSet("db"), ofSet("db"), "[home/first] false [home/second] false "},
 		"another StatefulSet":      {ofSet("db"), ofSet("cache"), "[home/first] false "},
 		"an operator":              {ofOperator, ofOperator, "[home/first] true [home/second] true "},

@@ -121,6 +121,7 @@ var Rules = map[string]Rule{
 
 	controllerv1.ControllerService_ListFiles_FullMethodName: adminReads,
 	agentv1.AgentService_SearchFileLists_FullMethodName:     controllerReads,
+	agentv1.AgentService_CompareFolder_FullMethodName:       controllerReads,
 	agentv1.AgentService_PruneFileLists_FullMethodName:      controllerReads, // a list is only a cache
 
 	agentv1.AgentService_ListBackups_FullMethodName: frozen(controllerReads),

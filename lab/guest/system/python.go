@@ -31,6 +31,8 @@ func (o *OS) python3(ctx context.Context, c *shell.Call) int {
 		return checkDatabases(c, args[2:])
 	case len(args) >= 5 && strings.Contains(args[0], "/dev/fuse"):
 		return o.showSavedDisk(ctx, c, args[1:])
+	case len(args) >= 3 && strings.Contains(args[0], "RENAME_NOREPLACE"):
+		return runAdditions(ctx, c, args[1], args[2:])
 	case len(args) == 3 && strings.Contains(args[0], "FS_IOC_FIEMAP"): // the lab's cp has copied the contents too
 		return 0
 	}

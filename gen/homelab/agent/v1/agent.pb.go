@@ -4113,7 +4113,9 @@ type CheckRestoreRequest struct {
 	// The files.
 	Files *v1.FileRestore `protobuf:"bytes,2,opt,name=files,proto3" json:"files,omitempty"`
 	// Whether to check the pods of the claims through that server, and not the files.
-	Pods          bool `protobuf:"varint,3,opt,name=pods,proto3" json:"pods,omitempty"`
+	Pods bool `protobuf:"varint,3,opt,name=pods,proto3" json:"pods,omitempty"`
+	// For a check of the pods, further claims (namespace/name) whose pods are returned, but need not be replaceable.
+	OtherClaims   []string `protobuf:"bytes,4,rep,name=other_claims,json=otherClaims,proto3" json:"other_claims,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4169,10 +4171,17 @@ func (x *CheckRestoreRequest) GetPods() bool {
 	return false
 }
 
+func (x *CheckRestoreRequest) GetOtherClaims() []string {
+	if x != nil {
+		return x.OtherClaims
+	}
+	return nil
+}
+
 // CheckRestoreResponse says that nothing in the guest or the cluster forbids the restore.
 type CheckRestoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// For a check of the pods: all members of the StatefulSets and of the operators' workloads that use one of the claims.
+	// For a check of the pods: those that use one of the claims, and the other members of their StatefulSets and operators' workloads.
 	Members       []*v1.ClaimUser `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4726,11 +4735,12 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x06charts\x18\x05 \x03(\v2\x15.homelab.v1.HelmChartR\x06charts\"\x15\n" +
 	"\x13DescribeHostRequest\"B\n" +
 	"\x14DescribeHostResponse\x12*\n" +
-	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts\"\x83\x01\n" +
+	"\x05parts\x18\x01 \x03(\v2\x14.homelab.v1.EvidenceR\x05parts\"\xa6\x01\n" +
 	"\x13CheckRestoreRequest\x12)\n" +
 	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x12-\n" +
 	"\x05files\x18\x02 \x01(\v2\x17.homelab.v1.FileRestoreR\x05files\x12\x12\n" +
-	"\x04pods\x18\x03 \x01(\bR\x04pods\"G\n" +
+	"\x04pods\x18\x03 \x01(\bR\x04pods\x12!\n" +
+	"\fother_claims\x18\x04 \x03(\tR\votherClaims\"G\n" +
 	"\x14CheckRestoreResponse\x12/\n" +
 	"\amembers\x18\x01 \x03(\v2\x15.homelab.v1.ClaimUserR\amembers\"\x9f\x01\n" +
 	"\x10CopyFilesRequest\x12)\n" +
@@ -4751,7 +4761,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x1eCREDENTIALS_KIND_NODE_PASSWORD\x10\xc0\x02\x12'\n" +
 	"\"CREDENTIALS_KIND_SAVED_AGENT_TOKEN\x10\xee\x05\x12%\n" +
 	" CREDENTIALS_KIND_BOOTSTRAP_TOKEN\x10\x9c\t\x12$\n" +
-	"\x1fCREDENTIALS_KIND_SAVED_STATUSES\x10\x9d\t2\xf7\x15\n" +
+	"\x1fCREDENTIALS_KIND_SAVED_STATUSES\x10\x9d\t2\xd9\x16\n" +
 	"\fAgentService\x12N\n" +
 	"\aObserve\x12 .homelab.agent.v1.ObserveRequest\x1a!.homelab.agent.v1.ObserveResponse\x12D\n" +
 	"\x03Run\x12\x1c.homelab.agent.v1.RunRequest\x1a\x1d.homelab.agent.v1.RunResponse0\x01\x12N\n" +
@@ -4764,7 +4774,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\fCheckCluster\x12%.homelab.agent.v1.CheckClusterRequest\x1a&.homelab.agent.v1.CheckClusterResponse\x12]\n" +
 	"\fDescribeHost\x12%.homelab.agent.v1.DescribeHostRequest\x1a&.homelab.agent.v1.DescribeHostResponse\x12]\n" +
 	"\fListArchives\x12%.homelab.agent.v1.ListArchivesRequest\x1a&.homelab.agent.v1.ListArchivesResponse\x12f\n" +
-	"\x0fSearchFileLists\x12(.homelab.agent.v1.SearchFileListsRequest\x1a).homelab.agent.v1.SearchFileListsResponse\x12c\n" +
+	"\x0fSearchFileLists\x12(.homelab.agent.v1.SearchFileListsRequest\x1a).homelab.agent.v1.SearchFileListsResponse\x12`\n" +
+	"\rCompareFolder\x12&.homelab.agent.v1.CompareFolderRequest\x1a'.homelab.agent.v1.CompareFolderResponse\x12c\n" +
 	"\x0ePruneFileLists\x12'.homelab.agent.v1.PruneFileListsRequest\x1a(.homelab.agent.v1.PruneFileListsResponse\x12W\n" +
 	"\n" +
 	"CountFiles\x12#.homelab.agent.v1.CountFilesRequest\x1a$.homelab.agent.v1.CountFilesResponse\x12]\n" +
@@ -4911,11 +4922,13 @@ var file_homelab_agent_v1_agent_proto_goTypes = []any{
 	(*v1.VolumeContent)(nil),        // 106: homelab.v1.VolumeContent
 	(*v1.Packages)(nil),             // 107: homelab.v1.Packages
 	(*SearchFileListsRequest)(nil),  // 108: homelab.agent.v1.SearchFileListsRequest
-	(*PruneFileListsRequest)(nil),   // 109: homelab.agent.v1.PruneFileListsRequest
-	(*CountFilesRequest)(nil),       // 110: homelab.agent.v1.CountFilesRequest
-	(*SearchFileListsResponse)(nil), // 111: homelab.agent.v1.SearchFileListsResponse
-	(*PruneFileListsResponse)(nil),  // 112: homelab.agent.v1.PruneFileListsResponse
-	(*CountFilesResponse)(nil),      // 113: homelab.agent.v1.CountFilesResponse
+	(*CompareFolderRequest)(nil),    // 109: homelab.agent.v1.CompareFolderRequest
+	(*PruneFileListsRequest)(nil),   // 110: homelab.agent.v1.PruneFileListsRequest
+	(*CountFilesRequest)(nil),       // 111: homelab.agent.v1.CountFilesRequest
+	(*SearchFileListsResponse)(nil), // 112: homelab.agent.v1.SearchFileListsResponse
+	(*CompareFolderResponse)(nil),   // 113: homelab.agent.v1.CompareFolderResponse
+	(*PruneFileListsResponse)(nil),  // 114: homelab.agent.v1.PruneFileListsResponse
+	(*CountFilesResponse)(nil),      // 115: homelab.agent.v1.CountFilesResponse
 }
 var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	67,  // 0: homelab.agent.v1.LookRequest.want:type_name -> homelab.v1.GuestWant
@@ -5019,58 +5032,60 @@ var file_homelab_agent_v1_agent_proto_depIdxs = []int32{
 	56,  // 98: homelab.agent.v1.AgentService.DescribeHost:input_type -> homelab.agent.v1.DescribeHostRequest
 	52,  // 99: homelab.agent.v1.AgentService.ListArchives:input_type -> homelab.agent.v1.ListArchivesRequest
 	108, // 100: homelab.agent.v1.AgentService.SearchFileLists:input_type -> homelab.agent.v1.SearchFileListsRequest
-	109, // 101: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
-	110, // 102: homelab.agent.v1.AgentService.CountFiles:input_type -> homelab.agent.v1.CountFilesRequest
-	58,  // 103: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
-	60,  // 104: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
-	62,  // 105: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
-	37,  // 106: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
-	21,  // 107: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
-	27,  // 108: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
-	33,  // 109: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
-	35,  // 110: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
-	29,  // 111: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
-	39,  // 112: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
-	41,  // 113: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
-	43,  // 114: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
-	23,  // 115: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
-	25,  // 116: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
-	45,  // 117: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
-	48,  // 118: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
-	31,  // 119: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
-	3,   // 120: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
-	13,  // 121: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
-	7,   // 122: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
-	15,  // 123: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
-	17,  // 124: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
-	20,  // 125: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
-	5,   // 126: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
-	51,  // 127: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
-	55,  // 128: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
-	57,  // 129: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
-	53,  // 130: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
-	111, // 131: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
-	112, // 132: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
-	113, // 133: homelab.agent.v1.AgentService.CountFiles:output_type -> homelab.agent.v1.CountFilesResponse
-	59,  // 134: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
-	61,  // 135: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
-	63,  // 136: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
-	38,  // 137: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
-	22,  // 138: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
-	28,  // 139: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
-	34,  // 140: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
-	36,  // 141: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
-	30,  // 142: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
-	40,  // 143: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
-	42,  // 144: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
-	44,  // 145: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
-	24,  // 146: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
-	26,  // 147: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
-	46,  // 148: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
-	49,  // 149: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
-	32,  // 150: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
-	120, // [120:151] is the sub-list for method output_type
-	89,  // [89:120] is the sub-list for method input_type
+	109, // 101: homelab.agent.v1.AgentService.CompareFolder:input_type -> homelab.agent.v1.CompareFolderRequest
+	110, // 102: homelab.agent.v1.AgentService.PruneFileLists:input_type -> homelab.agent.v1.PruneFileListsRequest
+	111, // 103: homelab.agent.v1.AgentService.CountFiles:input_type -> homelab.agent.v1.CountFilesRequest
+	58,  // 104: homelab.agent.v1.AgentService.CheckRestore:input_type -> homelab.agent.v1.CheckRestoreRequest
+	60,  // 105: homelab.agent.v1.AgentService.CopyFiles:input_type -> homelab.agent.v1.CopyFilesRequest
+	62,  // 106: homelab.agent.v1.AgentService.EndCopy:input_type -> homelab.agent.v1.EndCopyRequest
+	37,  // 107: homelab.agent.v1.AgentService.BackUpGuest:input_type -> homelab.agent.v1.BackUpGuestRequest
+	21,  // 108: homelab.agent.v1.AgentService.Orphans:input_type -> homelab.agent.v1.OrphansRequest
+	27,  // 109: homelab.agent.v1.AgentService.ListSnapshots:input_type -> homelab.agent.v1.ListSnapshotsRequest
+	33,  // 110: homelab.agent.v1.AgentService.GetSnapshot:input_type -> homelab.agent.v1.GetSnapshotRequest
+	35,  // 111: homelab.agent.v1.AgentService.PutSnapshot:input_type -> homelab.agent.v1.PutSnapshotRequest
+	29,  // 112: homelab.agent.v1.AgentService.DeleteSnapshot:input_type -> homelab.agent.v1.DeleteSnapshotRequest
+	39,  // 113: homelab.agent.v1.AgentService.KeepBackup:input_type -> homelab.agent.v1.KeepBackupRequest
+	41,  // 114: homelab.agent.v1.AgentService.ListBackups:input_type -> homelab.agent.v1.ListBackupsRequest
+	43,  // 115: homelab.agent.v1.AgentService.GetBackup:input_type -> homelab.agent.v1.GetBackupRequest
+	23,  // 116: homelab.agent.v1.AgentService.ResolveImage:input_type -> homelab.agent.v1.ResolveImageRequest
+	25,  // 117: homelab.agent.v1.AgentService.ResolveChannel:input_type -> homelab.agent.v1.ResolveChannelRequest
+	45,  // 118: homelab.agent.v1.AgentService.ProbeAddresses:input_type -> homelab.agent.v1.ProbeAddressesRequest
+	48,  // 119: homelab.agent.v1.AgentService.SetTrust:input_type -> homelab.agent.v1.SetTrustRequest
+	31,  // 120: homelab.agent.v1.AgentService.Handover:input_type -> homelab.agent.v1.HandoverRequest
+	3,   // 121: homelab.agent.v1.AgentService.Observe:output_type -> homelab.agent.v1.ObserveResponse
+	13,  // 122: homelab.agent.v1.AgentService.Run:output_type -> homelab.agent.v1.RunResponse
+	7,   // 123: homelab.agent.v1.AgentService.Prepare:output_type -> homelab.agent.v1.PrepareResponse
+	15,  // 124: homelab.agent.v1.AgentService.Exec:output_type -> homelab.agent.v1.ExecResponse
+	17,  // 125: homelab.agent.v1.AgentService.Credentials:output_type -> homelab.agent.v1.CredentialsResponse
+	20,  // 126: homelab.agent.v1.AgentService.MayLeave:output_type -> homelab.agent.v1.MayLeaveResponse
+	5,   // 127: homelab.agent.v1.AgentService.Inspect:output_type -> homelab.agent.v1.InspectResponse
+	51,  // 128: homelab.agent.v1.AgentService.ReadWorkloads:output_type -> homelab.agent.v1.ReadWorkloadsResponse
+	55,  // 129: homelab.agent.v1.AgentService.CheckCluster:output_type -> homelab.agent.v1.CheckClusterResponse
+	57,  // 130: homelab.agent.v1.AgentService.DescribeHost:output_type -> homelab.agent.v1.DescribeHostResponse
+	53,  // 131: homelab.agent.v1.AgentService.ListArchives:output_type -> homelab.agent.v1.ListArchivesResponse
+	112, // 132: homelab.agent.v1.AgentService.SearchFileLists:output_type -> homelab.agent.v1.SearchFileListsResponse
+	113, // 133: homelab.agent.v1.AgentService.CompareFolder:output_type -> homelab.agent.v1.CompareFolderResponse
+	114, // 134: homelab.agent.v1.AgentService.PruneFileLists:output_type -> homelab.agent.v1.PruneFileListsResponse
+	115, // 135: homelab.agent.v1.AgentService.CountFiles:output_type -> homelab.agent.v1.CountFilesResponse
+	59,  // 136: homelab.agent.v1.AgentService.CheckRestore:output_type -> homelab.agent.v1.CheckRestoreResponse
+	61,  // 137: homelab.agent.v1.AgentService.CopyFiles:output_type -> homelab.agent.v1.CopyFilesResponse
+	63,  // 138: homelab.agent.v1.AgentService.EndCopy:output_type -> homelab.agent.v1.EndCopyResponse
+	38,  // 139: homelab.agent.v1.AgentService.BackUpGuest:output_type -> homelab.agent.v1.BackUpGuestResponse
+	22,  // 140: homelab.agent.v1.AgentService.Orphans:output_type -> homelab.agent.v1.OrphansResponse
+	28,  // 141: homelab.agent.v1.AgentService.ListSnapshots:output_type -> homelab.agent.v1.ListSnapshotsResponse
+	34,  // 142: homelab.agent.v1.AgentService.GetSnapshot:output_type -> homelab.agent.v1.GetSnapshotResponse
+	36,  // 143: homelab.agent.v1.AgentService.PutSnapshot:output_type -> homelab.agent.v1.PutSnapshotResponse
+	30,  // 144: homelab.agent.v1.AgentService.DeleteSnapshot:output_type -> homelab.agent.v1.DeleteSnapshotResponse
+	40,  // 145: homelab.agent.v1.AgentService.KeepBackup:output_type -> homelab.agent.v1.KeepBackupResponse
+	42,  // 146: homelab.agent.v1.AgentService.ListBackups:output_type -> homelab.agent.v1.ListBackupsResponse
+	44,  // 147: homelab.agent.v1.AgentService.GetBackup:output_type -> homelab.agent.v1.GetBackupResponse
+	24,  // 148: homelab.agent.v1.AgentService.ResolveImage:output_type -> homelab.agent.v1.ResolveImageResponse
+	26,  // 149: homelab.agent.v1.AgentService.ResolveChannel:output_type -> homelab.agent.v1.ResolveChannelResponse
+	46,  // 150: homelab.agent.v1.AgentService.ProbeAddresses:output_type -> homelab.agent.v1.ProbeAddressesResponse
+	49,  // 151: homelab.agent.v1.AgentService.SetTrust:output_type -> homelab.agent.v1.SetTrustResponse
+	32,  // 152: homelab.agent.v1.AgentService.Handover:output_type -> homelab.agent.v1.HandoverResponse
+	121, // [121:153] is the sub-list for method output_type
+	89,  // [89:121] is the sub-list for method input_type
 	89,  // [89:89] is the sub-list for extension type_name
 	89,  // [89:89] is the sub-list for extension extendee
 	0,   // [0:89] is the sub-list for field type_name

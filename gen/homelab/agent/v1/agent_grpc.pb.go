@@ -33,6 +33,7 @@ const (
 	AgentService_DescribeHost_FullMethodName    = "/homelab.agent.v1.AgentService/DescribeHost"
 	AgentService_ListArchives_FullMethodName    = "/homelab.agent.v1.AgentService/ListArchives"
 	AgentService_SearchFileLists_FullMethodName = "/homelab.agent.v1.AgentService/SearchFileLists"
+	AgentService_CompareFolder_FullMethodName   = "/homelab.agent.v1.AgentService/CompareFolder"
 	AgentService_PruneFileLists_FullMethodName  = "/homelab.agent.v1.AgentService/PruneFileLists"
 	AgentService_CountFiles_FullMethodName      = "/homelab.agent.v1.AgentService/CountFiles"
 	AgentService_CheckRestore_FullMethodName    = "/homelab.agent.v1.AgentService/CheckRestore"
@@ -89,6 +90,8 @@ type AgentServiceClient interface {
 	ListArchives(ctx context.Context, in *ListArchivesRequest, opts ...grpc.CallOption) (*ListArchivesResponse, error)
 	// SearchFileLists looks for a path in the lists of files that this host has made for backups.
 	SearchFileLists(ctx context.Context, in *SearchFileListsRequest, opts ...grpc.CallOption) (*SearchFileListsResponse, error)
+	// CompareFolder compares the files of a folder in a guest with those lists. It fails if the guest cannot list them all.
+	CompareFolder(ctx context.Context, in *CompareFolderRequest, opts ...grpc.CallOption) (*CompareFolderResponse, error)
 	// PruneFileLists deletes the lists whose backups are gone or have failed.
 	PruneFileLists(ctx context.Context, in *PruneFileListsRequest, opts ...grpc.CallOption) (*PruneFileListsResponse, error)
 	// CountFiles returns the totals of folders in the file lists of backups.
@@ -275,6 +278,16 @@ func (c *agentServiceClient) SearchFileLists(ctx context.Context, in *SearchFile
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SearchFileListsResponse)
 	err := c.cc.Invoke(ctx, AgentService_SearchFileLists_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) CompareFolder(ctx context.Context, in *CompareFolderRequest, opts ...grpc.CallOption) (*CompareFolderResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CompareFolderResponse)
+	err := c.cc.Invoke(ctx, AgentService_CompareFolder_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -548,6 +561,8 @@ type AgentServiceServer interface {
 	ListArchives(context.Context, *ListArchivesRequest) (*ListArchivesResponse, error)
 	// SearchFileLists looks for a path in the lists of files that this host has made for backups.
 	SearchFileLists(context.Context, *SearchFileListsRequest) (*SearchFileListsResponse, error)
+	// CompareFolder compares the files of a folder in a guest with those lists. It fails if the guest cannot list them all.
+	CompareFolder(context.Context, *CompareFolderRequest) (*CompareFolderResponse, error)
 	// PruneFileLists deletes the lists whose backups are gone or have failed.
 	PruneFileLists(context.Context, *PruneFileListsRequest) (*PruneFileListsResponse, error)
 	// CountFiles returns the totals of folders in the file lists of backups.
@@ -637,6 +652,9 @@ func (UnimplementedAgentServiceServer) ListArchives(context.Context, *ListArchiv
 }
 func (UnimplementedAgentServiceServer) SearchFileLists(context.Context, *SearchFileListsRequest) (*SearchFileListsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SearchFileLists not implemented")
+}
+func (UnimplementedAgentServiceServer) CompareFolder(context.Context, *CompareFolderRequest) (*CompareFolderResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CompareFolder not implemented")
 }
 func (UnimplementedAgentServiceServer) PruneFileLists(context.Context, *PruneFileListsRequest) (*PruneFileListsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method PruneFileLists not implemented")
@@ -914,6 +932,24 @@ func _AgentService_SearchFileLists_Handler(srv interface{}, ctx context.Context,
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).SearchFileLists(ctx, req.(*SearchFileListsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_CompareFolder_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompareFolderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).CompareFolder(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_CompareFolder_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).CompareFolder(ctx, req.(*CompareFolderRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1256,6 +1292,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SearchFileLists",
 			Handler:    _AgentService_SearchFileLists_Handler,
+		},
+		{
+			MethodName: "CompareFolder",
+			Handler:    _AgentService_CompareFolder_Handler,
 		},
 		{
 			MethodName: "PruneFileLists",

@@ -528,6 +528,125 @@ func (*PruneFileListsResponse) Descriptor() ([]byte, []int) {
 	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{8}
 }
 
+// CompareFolderRequest names a folder in a guest, and its backups.
+type CompareFolderRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The guest.
+	Want *v1.GuestWant `protobuf:"bytes,1,opt,name=want,proto3" json:"want,omitempty"`
+	// The folder, of which the volume and the path are used.
+	Target *v1.RestoreTarget `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	// The folder in each backup, newest first.
+	Saved []*v1.SavedFolder `protobuf:"bytes,3,rep,name=saved,proto3" json:"saved,omitempty"`
+	// Whether to find the missing files too.
+	FindsMissing  bool `protobuf:"varint,4,opt,name=finds_missing,json=findsMissing,proto3" json:"finds_missing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompareFolderRequest) Reset() {
+	*x = CompareFolderRequest{}
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompareFolderRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompareFolderRequest) ProtoMessage() {}
+
+func (x *CompareFolderRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompareFolderRequest.ProtoReflect.Descriptor instead.
+func (*CompareFolderRequest) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *CompareFolderRequest) GetWant() *v1.GuestWant {
+	if x != nil {
+		return x.Want
+	}
+	return nil
+}
+
+func (x *CompareFolderRequest) GetTarget() *v1.RestoreTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *CompareFolderRequest) GetSaved() []*v1.SavedFolder {
+	if x != nil {
+		return x.Saved
+	}
+	return nil
+}
+
+func (x *CompareFolderRequest) GetFindsMissing() bool {
+	if x != nil {
+		return x.FindsMissing
+	}
+	return false
+}
+
+// CompareFolderResponse has the result.
+type CompareFolderResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How the folder differs from its backups.
+	Comparison    *v1.FolderComparison `protobuf:"bytes,1,opt,name=comparison,proto3" json:"comparison,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompareFolderResponse) Reset() {
+	*x = CompareFolderResponse{}
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompareFolderResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompareFolderResponse) ProtoMessage() {}
+
+func (x *CompareFolderResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_homelab_agent_v1_filelists_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompareFolderResponse.ProtoReflect.Descriptor instead.
+func (*CompareFolderResponse) Descriptor() ([]byte, []int) {
+	return file_homelab_agent_v1_filelists_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *CompareFolderResponse) GetComparison() *v1.FolderComparison {
+	if x != nil {
+		return x.Comparison
+	}
+	return nil
+}
+
 var File_homelab_agent_v1_filelists_proto protoreflect.FileDescriptor
 
 const file_homelab_agent_v1_filelists_proto_rawDesc = "" +
@@ -563,7 +682,16 @@ const file_homelab_agent_v1_filelists_proto_rawDesc = "" +
 	"\x0eunlisted_vmids\x18\x02 \x03(\x05R\runlistedVmids\x12+\n" +
 	"\x03age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12'\n" +
 	"\x0flisted_storages\x18< \x03(\tR\x0elistedStorages\"\x18\n" +
-	"\x16PruneFileListsResponseB9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
+	"\x16PruneFileListsResponse\"\xc8\x01\n" +
+	"\x14CompareFolderRequest\x12)\n" +
+	"\x04want\x18\x01 \x01(\v2\x15.homelab.v1.GuestWantR\x04want\x121\n" +
+	"\x06target\x18\x02 \x01(\v2\x19.homelab.v1.RestoreTargetR\x06target\x12-\n" +
+	"\x05saved\x18\x03 \x03(\v2\x17.homelab.v1.SavedFolderR\x05saved\x12#\n" +
+	"\rfinds_missing\x18\x04 \x01(\bR\ffindsMissing\"U\n" +
+	"\x15CompareFolderResponse\x12<\n" +
+	"\n" +
+	"comparison\x18\x01 \x01(\v2\x1c.homelab.v1.FolderComparisonR\n" +
+	"comparisonB9Z7github.com/homeiac/homelab/gen/homelab/agent/v1;agentv1b\x06proto3"
 
 var (
 	file_homelab_agent_v1_filelists_proto_rawDescOnce sync.Once
@@ -577,7 +705,7 @@ func file_homelab_agent_v1_filelists_proto_rawDescGZIP() []byte {
 	return file_homelab_agent_v1_filelists_proto_rawDescData
 }
 
-var file_homelab_agent_v1_filelists_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_homelab_agent_v1_filelists_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_homelab_agent_v1_filelists_proto_goTypes = []any{
 	(*BackupStart)(nil),             // 0: homelab.agent.v1.BackupStart
 	(*CountFilesRequest)(nil),       // 1: homelab.agent.v1.CountFilesRequest
@@ -588,31 +716,40 @@ var file_homelab_agent_v1_filelists_proto_goTypes = []any{
 	(*SearchFileListsResponse)(nil), // 6: homelab.agent.v1.SearchFileListsResponse
 	(*PruneFileListsRequest)(nil),   // 7: homelab.agent.v1.PruneFileListsRequest
 	(*PruneFileListsResponse)(nil),  // 8: homelab.agent.v1.PruneFileListsResponse
-	nil,                             // 9: homelab.agent.v1.BackupTotals.FoldersEntry
-	(*timestamppb.Timestamp)(nil),   // 10: google.protobuf.Timestamp
-	(*v1.FileTotals)(nil),           // 11: homelab.v1.FileTotals
-	(*v1.GuestWant)(nil),            // 12: homelab.v1.GuestWant
-	(*v1.FileHistory)(nil),          // 13: homelab.v1.FileHistory
-	(*durationpb.Duration)(nil),     // 14: google.protobuf.Duration
+	(*CompareFolderRequest)(nil),    // 9: homelab.agent.v1.CompareFolderRequest
+	(*CompareFolderResponse)(nil),   // 10: homelab.agent.v1.CompareFolderResponse
+	nil,                             // 11: homelab.agent.v1.BackupTotals.FoldersEntry
+	(*timestamppb.Timestamp)(nil),   // 12: google.protobuf.Timestamp
+	(*v1.FileTotals)(nil),           // 13: homelab.v1.FileTotals
+	(*v1.GuestWant)(nil),            // 14: homelab.v1.GuestWant
+	(*v1.FileHistory)(nil),          // 15: homelab.v1.FileHistory
+	(*durationpb.Duration)(nil),     // 16: google.protobuf.Duration
+	(*v1.RestoreTarget)(nil),        // 17: homelab.v1.RestoreTarget
+	(*v1.SavedFolder)(nil),          // 18: homelab.v1.SavedFolder
+	(*v1.FolderComparison)(nil),     // 19: homelab.v1.FolderComparison
 }
 var file_homelab_agent_v1_filelists_proto_depIdxs = []int32{
-	10, // 0: homelab.agent.v1.BackupStart.at:type_name -> google.protobuf.Timestamp
+	12, // 0: homelab.agent.v1.BackupStart.at:type_name -> google.protobuf.Timestamp
 	0,  // 1: homelab.agent.v1.CountFilesRequest.backups:type_name -> homelab.agent.v1.BackupStart
 	3,  // 2: homelab.agent.v1.CountFilesResponse.backups:type_name -> homelab.agent.v1.BackupTotals
-	9,  // 3: homelab.agent.v1.BackupTotals.folders:type_name -> homelab.agent.v1.BackupTotals.FoldersEntry
-	11, // 4: homelab.agent.v1.BackupTotals.set_aside:type_name -> homelab.v1.FileTotals
+	11, // 3: homelab.agent.v1.BackupTotals.folders:type_name -> homelab.agent.v1.BackupTotals.FoldersEntry
+	13, // 4: homelab.agent.v1.BackupTotals.set_aside:type_name -> homelab.v1.FileTotals
 	0,  // 5: homelab.agent.v1.SavedPath.backup:type_name -> homelab.agent.v1.BackupStart
 	4,  // 6: homelab.agent.v1.SearchFileListsRequest.saved:type_name -> homelab.agent.v1.SavedPath
-	12, // 7: homelab.agent.v1.SearchFileListsRequest.want:type_name -> homelab.v1.GuestWant
-	13, // 8: homelab.agent.v1.SearchFileListsResponse.history:type_name -> homelab.v1.FileHistory
+	14, // 7: homelab.agent.v1.SearchFileListsRequest.want:type_name -> homelab.v1.GuestWant
+	15, // 8: homelab.agent.v1.SearchFileListsResponse.history:type_name -> homelab.v1.FileHistory
 	0,  // 9: homelab.agent.v1.PruneFileListsRequest.backups:type_name -> homelab.agent.v1.BackupStart
-	14, // 10: homelab.agent.v1.PruneFileListsRequest.age:type_name -> google.protobuf.Duration
-	11, // 11: homelab.agent.v1.BackupTotals.FoldersEntry.value:type_name -> homelab.v1.FileTotals
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	16, // 10: homelab.agent.v1.PruneFileListsRequest.age:type_name -> google.protobuf.Duration
+	14, // 11: homelab.agent.v1.CompareFolderRequest.want:type_name -> homelab.v1.GuestWant
+	17, // 12: homelab.agent.v1.CompareFolderRequest.target:type_name -> homelab.v1.RestoreTarget
+	18, // 13: homelab.agent.v1.CompareFolderRequest.saved:type_name -> homelab.v1.SavedFolder
+	19, // 14: homelab.agent.v1.CompareFolderResponse.comparison:type_name -> homelab.v1.FolderComparison
+	13, // 15: homelab.agent.v1.BackupTotals.FoldersEntry.value:type_name -> homelab.v1.FileTotals
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_homelab_agent_v1_filelists_proto_init() }
@@ -626,7 +763,7 @@ func file_homelab_agent_v1_filelists_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_agent_v1_filelists_proto_rawDesc), len(file_homelab_agent_v1_filelists_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
