@@ -5,10 +5,28 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
-// Quote quotes s as one shell word.
-func Quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+// Quote quotes s as one shell word. The word is valid UTF-8 even if s is not, because a script may travel as text.
+func Quote(s string) string {
+	quoted := "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+	if utf8.ValidString(quoted) {
+		return quoted
+	}
+
+	var word strings.Builder
+	for quoted != "" {
+		r, size := utf8.DecodeRuneInString(quoted)
+		if r == utf8.RuneError && size == 1 {
+			fmt.Fprintf(&word, `'"$(printf '\%o')"'`, quoted[0])
+		} else {
+			word.WriteString(quoted[:size])
+		}
+		quoted = quoted[size:]
+	}
+	return word.String()
+}
 
 // Line returns a command line that passes each argument unchanged.
 func Line(argv []string) string {
