@@ -33,10 +33,15 @@ var (
 
 // SavedListings returns the lists of some backups. A backup without a list gets a listing that cannot be read.
 func (l *Lists) SavedListings(saved []*homelabv1.SavedFolder) (all []Listing) {
-	lists := l.readFolder()
+	var backups []*agentv1.BackupStart
 	for _, s := range saved {
-		backup := &agentv1.BackupStart{Vmid: s.GetVmid(), At: s.GetAt(), Volid: s.GetVolid()}
-		open := func(context.Context) (io.ReadCloser, error) { return openList(lists, backup) }
+		backups = append(backups, &agentv1.BackupStart{Vmid: s.GetVmid(), At: s.GetAt(), Volid: s.GetVolid()})
+	}
+	_ = l.Fetch(backups) // without its list, a backup's content is unknown
+
+	lists := l.readFolder()
+	for i, s := range saved {
+		open := func(context.Context) (io.ReadCloser, error) { return openList(lists, backups[i]) }
 		all = append(all, Listing{filename.Unquote(s.GetPath()), s.GetAt().AsTime(), open})
 	}
 	return all
