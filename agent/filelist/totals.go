@@ -7,13 +7,10 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
-
-	"github.com/klauspost/compress/zstd"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -74,9 +71,9 @@ func (l *Lists) countLists(req *agentv1.CountFilesRequest) (all []*agentv1.Backu
 	lists := l.readFolder()
 	for _, backup := range req.GetBackups() {
 		totals := &agentv1.BackupTotals{}
-		if list, ok := findOwnList(lists, backup, req.GetBackups()); ok {
+		if _, ok := findOwnList(lists, backup, req.GetBackups()); ok {
 			var err error
-			if totals, err = countList(list.path, req.GetFolders()); err != nil {
+			if totals, err = countList(lists, backup, req.GetFolders()); err != nil {
 				l.Log.Warn("files of a backup not counted", "archive", backup.GetVolid(), "error", err)
 			}
 		}
@@ -85,13 +82,8 @@ func (l *Lists) countLists(req *agentv1.CountFilesRequest) (all []*agentv1.Backu
 	return all
 }
 
-func countList(path string, folders []string) (*agentv1.BackupTotals, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return &agentv1.BackupTotals{}, err
-	}
-	defer file.Close()
-	records, err := zstd.NewReader(file, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(windowBytes))
+func countList(lists []storedList, backup *agentv1.BackupStart, folders []string) (*agentv1.BackupTotals, error) {
+	records, err := openList(lists, backup)
 	if err != nil {
 		return &agentv1.BackupTotals{}, err
 	}

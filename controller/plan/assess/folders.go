@@ -38,16 +38,24 @@ func (r *FilesRequest) Adds(t *FileTarget) bool {
 	return r.MayAdd(t) && r.Folders[t.Name].GetIsFolder()
 }
 
-// ArchivesForMissingFiles returns the backups from which a folder gets its missing files, newest first. The newest usable backup counts
-// at any age.
+// ArchivesForMissingFiles returns the backups from which a folder gets its missing files, newest first. The newest usable backup and one
+// that is held for a loss count at any age. Those before an accepted loss would bring back what a person has given up.
 func (st *State) ArchivesForMissingFiles(t *FileTarget) (recent []VolumeArchive) {
+	accepted := st.Desired.BackupHistories[t.Guest.UUID].Folders[t.Volume].AcceptedAt
+	losses := st.FileLossesIn(t)
 	usable := xslices.Without(t.Archives, func(b VolumeArchive) bool { return st.HasFailedIn(t, b) || st.IsOfEarlierSystemDisk(t, b) })
 	for i, b := range usable {
-		if i == 0 || st.Now.Sub(b.At()) <= MissingFilesAge {
+		isHeld := slices.ContainsFunc(losses, func(loss *homelabv1.FileLoss) bool { return loss.GetHeld().GetVolid() == b.Volid() })
+		if i == 0 || isHeld || (st.Now.Sub(b.At()) <= MissingFilesAge && b.At().Unix() >= accepted) {
 			recent = append(recent, b)
 		}
 	}
 	return recent
+}
+
+// FileLossesIn returns the open losses of the volume that has a target, oldest first.
+func (st *State) FileLossesIn(t *FileTarget) []*homelabv1.FileLoss {
+	return xslices.Filter(st.FileLossesOf(t.Guest), func(loss *homelabv1.FileLoss) bool { return loss.GetFolder() == t.Volume })
 }
 
 // HasFailedIn reports whether a volume with files of the target has failed its test in a backup.

@@ -30,6 +30,8 @@ func selectArchives(p *planner, req *assess.FilesRequest, t *assess.FileTarget) 
 		return blocker.Reason{}
 	}
 
+	skipUnlistedArchives(p, t)
+	skipArchivesAfterLoss(p, t)
 	for _, b := range t.Archives {
 		if b.Lacks() {
 			t.Lacking = append(t.Lacking, b)
@@ -57,6 +59,31 @@ func selectArchives(p *planner, req *assess.FilesRequest, t *assess.FileTarget) 
 	return blocker.Refused(human.Join("; ", "no backup has "+t.Name+" in its list of files", t.Doubt)).With(
 		remediation.ListBackups.To("to see what its folder has and had", path.Dir(path.Clean(t.Name))+"/"),
 		remediation.RestoreFiles.To("to search the newest backup anyway", t.Name, "--from", path.Base(t.Lacking[0].Volid())))
+}
+
+// skipUnlistedArchives leaves out the newest backups without a list if the target was deleted before them. A move makes such a backup,
+// because its guest is off.
+func skipUnlistedArchives(p *planner, t *assess.FileTarget) {
+	known := slices.IndexFunc(t.Archives, func(b assess.VolumeArchive) bool { return b.Has() || b.Lacks() })
+	if known <= 0 || !t.Archives[known].Lacks() || !slices.ContainsFunc(t.Archives, assess.VolumeArchive.Has) {
+		return
+	}
+
+	text := "skipped, because it has no list of files, and " + t.Name + " was deleted earlier: the backup of " + listArchiveTimes(p, t.Archives[:known])
+	p.note(t.Guest, blocker.Info(text).With(remediation.RestoreFiles.To("to try it anyway", t.Name, "--from", path.Base(t.Archives[0].Volid()))))
+	t.Archives = t.Archives[known:]
+}
+
+// skipArchivesAfterLoss makes a whole volume go back to the archive that is held for its lost files.
+func skipArchivesAfterLoss(p *planner, t *assess.FileTarget) {
+	losses := p.FileLossesIn(t)
+	if t.Path != "" || len(losses) == 0 {
+		return
+	}
+
+	held := losses[0].GetHeld().GetAt().AsTime()
+	p.note(t.Guest, blocker.Info("the backups after "+p.FormatTime(held)+" are skipped, because "+t.Name+" has lost files since"))
+	t.Archives = slices.DeleteFunc(t.Archives, func(b assess.VolumeArchive) bool { return b.At().After(held) })
 }
 
 // explainEarlierSystemDisk refuses the files of another installation, which may not fit the present one.
