@@ -42,7 +42,7 @@ func fleetWithNAS(t *testing.T, list func() *agentv1.ListArchivesResponse) *Flee
 		PveClusterName: "home", Storages: []*homelabv1.Storage{{Name: "nas", Shared: true, Content: []string{"backup"}}},
 	}}
 	f := &Fleet{
-		Log: log, Store: st,
+		Log: log, Store: st, backups: backupTracker{writing: make(chan struct{}, 1), counting: make(chan struct{}, 1)},
 		Agents: &Agents{
 			conns:    map[string]agentConn{"pve1": {conn: conn}, "pve2": {conn: conn}},
 			versions: map[string]string{"pve1": version.String(), "pve2": version.String()},

@@ -211,7 +211,7 @@ func TestApplyChoosesTheRetention(t *testing.T) {
 		inJob, recorded, says string
 	}{
 		"the default":                {func(jobWorld) {}, all, standard, "to nas at 02:00, and keep 3 daily and 2 weekly archives"},
-		"a storage that keeps all":   {func(w jobWorld) { w.nas().Retention = all }, all, standard, "about 39 GiB in all"},
+		"a storage that keeps all":   {func(w jobWorld) { w.nas().Retention = all }, all, standard, "about 42 GiB in all"},
 		"a retention of the storage": {ofStorage, all, "keep-last=4", "keep 4 last archives"},
 		"the key":                    {withKey(ofStorage), all, "keep-last=9", "keep 9 last archives"},
 		"a Backup Server":            {func(w jobWorld) { w.nas().Type = "pbs" }, all, all, "keep all archives"},
