@@ -248,8 +248,8 @@ make_entry() {
 copy() {
 	enter_backup
 	has_files . || refuse empty
-	check_room room "$(du -s -k "./$path" | cut -f 1)" -k
-	check_room inodes "$(du -s --inodes "./$path" | cut -f 1)" -i
+	check_room room "$(du -s -k "./$path" | head -n 1 | cut -f 1)" -k
+	check_room inodes "$(du -s --inodes "./$path" | head -n 1 | cut -f 1)" -i
 
 	make_entry
 	# -a alone would drop extended attributes without a word.

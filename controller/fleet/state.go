@@ -322,7 +322,8 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 
 	return assess.Desired{
 		Spec: sp, Last: w.LastSpec, Fleet: f.Name, Guests: w.Guests, Images: w.Images, Cluster: w.Cluster, Unmanaged: w.unmanaged, LastVMIDs: vmids,
-		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: paused, Drained: w.Drained, History: w.histories,
+		GuestsOfOtherSpecs: others, Ownerless: ownerless, Others: w.Others, DiscardedFor: w.ownSpec().DiscardedFor, Paused: paused,
+		Drained: w.Drained, History: w.histories,
 		LastSnapshot: w.lastSnapshot.Name, LastSnapshotAt: w.lastSnapshot.At,
 		Volumes: w.volumes, Archives: w.archives, Check: w.check, Destroy: w.Request.Destroy, Operation: w.Request.Op, HealOnly: w.Request.Heal, NoRestart: w.Request.NoRestart,
 		Escalate: w.Request.Escalate, IgnoreBudgets: w.Request.IgnoreBudgets, VerifyMark: f.Verifier(w.Stored),

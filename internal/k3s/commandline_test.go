@@ -9,7 +9,9 @@ import (
 
 func TestImmutableSettingsAreReadOnlyFromAServer(t *testing.T) {
 	for annotation, want := range map[string]map[string]string{
-		`["server","--secrets-encryption","true","--service-cidr","10.9.0.0/16","--disable","traefik"]`: {"secrets-encryption": "true", "service-cidr": "10.9.0.0/16"},
+		`["server","--secrets-encryption","true","--service-cidr","10.9.0.0/16","--disable","traefik"]`: {
+			"secrets-encryption": "true", "service-cidr": "10.9.0.0/16",
+		},
 		`["server"]`:                  {},
 		`["agent","--node-name","w"]`: nil,
 		"":                            nil,

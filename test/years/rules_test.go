@@ -22,9 +22,12 @@ var readingCommands = []string{
 
 // omittedCommands change something, and are no event for these reasons.
 var omittedCommands = map[string][]string{
-	"it installs programs over SSH, which test/e2e covers":             {"hosts add", "hosts upgrade"},
-	"it runs the user's own commands in a guest":                       {"exec", "ssh"},
-	"it changes only who has access, or who is notified":               {"dashboard revoke", "notify add", "notify remove", "notify test", "token create", "token revoke", "trust add", "trust renew", "trust revoke", "trust rotate-ca", "trust rotate-gossip"},
+	"it installs programs over SSH, which test/e2e covers": {"hosts add", "hosts upgrade"},
+	"it runs the user's own commands in a guest":           {"exec", "ssh"},
+	"it changes only who has access, or who is notified": {
+		"dashboard revoke", "notify add", "notify remove", "notify test", "token create", "token revoke",
+		"trust add", "trust renew", "trust revoke", "trust rotate-ca", "trust rotate-gossip",
+	},
 	"it sends the same requests as the other commands":                 {"dashboard"},
 	"it needs real pods, and touches only VMs of its own":              {"selftest"},
 	"the user gives up the guests, so no promise about them remains":   {"destroy", "guests delete"},

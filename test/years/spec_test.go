@@ -161,7 +161,8 @@ hosts:
 		fmt.Fprintf(&b, "updates: {window: \"daily %02.0f:00-%02.0f:00 UTC\"}\n", windowOpens.Hours(), windowCloses.Hours())
 	}
 	if name == mainSpec && w.start.servers > 0 {
-		fmt.Fprintf(&b, "k3s:\n  version: v1.35.%d+k3s1\n  snapshots: {keep: 2}\n  source: {script: %q, binary: %q}\n", w.k3sPatch, w.Path("files/install.sh"), w.Path("files/k3s"))
+		fmt.Fprintf(&b, "k3s:\n  version: v1.35.%d+k3s1\n  snapshots: {keep: 2}\n  source: {script: %q, binary: %q}\n",
+			w.k3sPatch, w.Path("files/install.sh"), w.Path("files/k3s"))
 	}
 
 	w.Write(name+".yaml", []byte(b.String()))

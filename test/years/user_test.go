@@ -259,7 +259,8 @@ func (w *world) applyAll() (output string, succeeded bool) {
 
 var (
 	// printedFix matches the commands that change something, and that a fix may name.
-	printedFix = regexp.MustCompile(`(?m)hlctl ((?:resume|guests (?:start|adopt|recreate|undo)|hosts undrain|k3s (?:join|rejoin)|orphans --delete)[-a-z0-9 .]*)(?:$|[;,])`)
+	printedFix = regexp.MustCompile(
+		`(?m)hlctl ((?:resume|guests (?:start|adopt|recreate|undo)|hosts undrain|k3s (?:join|rejoin)|orphans --delete)[-a-z0-9 .]*)(?:$|[;,])`)
 	// namesOldVM matches the advice to get rid of a VM that a removed host has started again.
 	namesOldVM = regexp.MustCompile(`must\s+not\s+run|another\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)

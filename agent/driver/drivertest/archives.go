@@ -121,7 +121,8 @@ func backUpWithoutDisk(c *caller) {
 
 func (c *caller) changeArchive(a *homelabv1.Archive, protected bool, words ...string) error {
 	listed := &homelabv1.JudgedArchive{Volid: a.GetVolid(), Words: a.GetWords(), Protected: a.GetProtected()}
-	return c.w.Driver.ChangeArchive(c.context(), &driverv1.ChangeArchiveRequest{Change: &homelabv1.ArchiveChange{Archive: listed, Words: words, Protected: protected}})
+	change := &homelabv1.ArchiveChange{Archive: listed, Words: words, Protected: protected}
+	return c.w.Driver.ChangeArchive(c.context(), &driverv1.ChangeArchiveRequest{Change: change})
 }
 
 func deleteArchive(c *caller) {

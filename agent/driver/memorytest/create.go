@@ -163,6 +163,7 @@ func (s *session) create(ctx context.Context, call args.Call) error {
 		}
 
 		options["lock"] = ""
+		options["vmgenid"] = h.site.newGenerationID()
 		if err := h.setOptions(v, options); err != nil {
 			return err
 		}

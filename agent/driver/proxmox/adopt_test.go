@@ -163,14 +163,14 @@ func TestMoveIsVerifiedInBothConfigs(t *testing.T) {
 		kind   errdefs.Kind
 		says   string
 	}{
-		"a move that does nothing":       {`if [ "$2" = move ]; then exit 0; fi`, errdefs.ErrUnavailable, "still has local:201/vm-201-disk-1.raw"},
-		"a move that dies at the end":    {`if [ "$2" = move ]; then $REAL "$@"; kill -9 $$; fi`, "", ""},
-		"a move that loses the disk":     {`if [ "$2" = move ]; then sed -i /scsi1/d $HOST/root/etc/pve/qemu-server/201.conf; exit 0; fi`, errdefs.ErrUnavailable, "pvesm list local"},
-		"a move that brings another":     {`if [ "$2" = move ]; then $REAL "$@"; sed -i s/size=2G/size=1G/ $HOST/root/etc/pve/qemu-server/203.conf; exit 0; fi`, errdefs.ErrUnavailable, "1 GiB there instead of 2 GiB"},
-		"a VM that changed in between":   {`if [ "$2" = move ] && [ ! -e $HOST/once ]; then touch $HOST/once; echo "onboot: 1" >> $HOST/root/etc/pve/qemu-server/201.conf; fi`, "", ""},
-		"a snapshot that uses the disk":  {`: snapshot`, errdefs.ErrRefused, "snapshot a uses the disk"},
-		"a change that waits":            {`: pending`, errdefs.ErrRefused, "has a pending change"},
-		"a missing volume of another VM": {`: foreign`, errdefs.ErrRefused, "does not exist"},
+		"a move that does nothing":      {`if [ "$2" = move ]; then exit 0; fi`, errdefs.ErrUnavailable, "still has local:201/vm-201-disk-1.raw"},
+		"a move that dies at the end":   {`if [ "$2" = move ]; then $REAL "$@"; kill -9 $$; fi`, "", ""},
+		"a move that loses the disk":    {`if [ "$2" = move ]; then sed -i /scsi1/d $HOST/root/etc/pve/qemu-server/201.conf; exit 0; fi`, errdefs.ErrUnavailable, "pvesm list local"},
+		"a move that brings another":    {`if [ "$2" = move ]; then $REAL "$@"; sed -i s/size=2G/size=1G/ $HOST/root/etc/pve/qemu-server/203.conf; exit 0; fi`, errdefs.ErrUnavailable, "1 GiB there instead of 2 GiB"},
+		"a VM that changed in between":  {`if [ "$2" = move ] && [ ! -e $HOST/once ]; then touch $HOST/once; echo "onboot: 1" >> $HOST/root/etc/pve/qemu-server/201.conf; fi`, "", ""},
+		"a snapshot that uses the disk": {`: snapshot`, errdefs.ErrRefused, "snapshot a uses the disk"},
+		"a change that waits":           {`: pending`, errdefs.ErrRefused, "has a pending change"},
+		"a foreign volume that is gone": {`: foreign`, errdefs.ErrRefused, "does not exist"},
 	} {
 		h := newHost(t)
 		d := h.driver()

@@ -80,20 +80,31 @@ func (st *State) lastRetention() (_ backupjob.Retention, known bool) {
 	return last, true
 }
 
-// chooseRetention returns the retention that the Spec asks for. Only a first job takes the storage's, because that differs between hosts.
-// A Proxmox Backup Server gets no default, because it has its own pruning, and may not allow ours.
+// chooseRetention returns the retention that the Spec asks for.
 func (j *BackupJob) chooseRetention(st *State) string {
-	storage := j.storageOf(st, j.Guests[0])
-	ofStorage := backupjob.ParseRetention(storage.GetRetention())
 	switch last, known := st.lastRetention(); {
 	case st.Spec.Backups.Retention != "":
 		return st.Spec.Backups.Retention
 	case known:
 		return j.spellRetention(last)
-	case ofStorage.Limit() > 0 || storage.isBackupServer():
-		return ofStorage.Option()
 	}
-	return backupjob.DefaultRetention
+
+	first := firstRetention(j.storageOf(st, j.Guests[0]))
+	for _, g := range st.Guests { // the storage's retention differs between standalone hosts
+		if s := backupStorage(st, cmp.Or(g.Host, j.Host), j.Want.GetStorage()); s.Storage != nil {
+			first = first.Union(firstRetention(s))
+		}
+	}
+	return first.Option()
+}
+
+// firstRetention returns what a Spec's first job takes from a storage. A Proxmox Backup Server gets no default, because it has its own
+// pruning, and may not allow ours.
+func firstRetention(s jobStorage) backupjob.Retention {
+	if r := backupjob.ParseRetention(s.GetRetention()); r.Limit() > 0 || s.isBackupServer() {
+		return r
+	}
+	return backupjob.ParseRetention(backupjob.DefaultRetention)
 }
 
 // spellRetention leaves the text in the job's comment as it is, if that text means the same.

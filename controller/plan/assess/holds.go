@@ -208,7 +208,9 @@ func (st *State) describeWanted(g *Guest, a listedArchive, h hold, needsFlag boo
 
 // AsJudged returns what the host agent compares before it changes or deletes an archive.
 func AsJudged(a *homelabv1.Archive) *homelabv1.JudgedArchive {
-	return &homelabv1.JudgedArchive{Volid: a.GetVolid(), Vmid: a.GetVmid(), Mark: a.GetMark(), Notes: a.GetNotes(), Words: a.GetWords(), Protected: a.GetProtected()}
+	return &homelabv1.JudgedArchive{
+		Volid: a.GetVolid(), Vmid: a.GetVmid(), Mark: a.GetMark(), Notes: a.GetNotes(), Words: a.GetWords(), Protected: a.GetProtected(),
+	}
 }
 
 // ExplainArchives returns copies of some volumes in which each archive says why it is kept.

@@ -118,7 +118,9 @@ func oneStepRecipe(do homelabv1.Action) func(*chain) {
 
 func backupJobRecipe(do homelabv1.Action) func(*chain) {
 	return func(c *chain) {
-		c.add(&homelabv1.Step{Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, BackupJob: c.BackupJob, Pruning: c.ArchivePruning})
+		c.add(&homelabv1.Step{
+			Id: action.Verb(do) + "/" + c.Host.Name, Action: do, Host: c.Host.Name, Reason: c.Reason, BackupJob: c.BackupJob, Pruning: c.ArchivePruning,
+		})
 	}
 }
 

@@ -125,7 +125,9 @@ func countIf[T any](list []T, is func(T) bool) int {
 }
 
 func newRunBar(run *runLog, now time.Time) *runBar {
-	b := &runBar{Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.countDone(), Total: run.countPlanned()}
+	b := &runBar{
+		Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.countDone(), Total: run.countPlanned(),
+	}
 	b.Took = formatDuration(now.Sub(timeOf(run.record.GetStarted())).Truncate(time.Second))
 	b.What = run.record.GetWhat()
 	b.Of = max(b.Total, 1)

@@ -23,7 +23,8 @@ var (
 // These exceptions limit the other promises.
 var (
 	// RepairInProgress lets the repair of a second crash take longer.
-	RepairInProgress = Exception{"reference/repair.md", "homelab tries the next action only if the guest has not recovered within `timeouts.boot` and `timeouts.join`."}
+	RepairInProgress = Exception{"reference/repair.md",
+		"homelab tries the next action only if the guest has not recovered within `timeouts.boot` and `timeouts.join`."}
 	// MaintenanceWindow lets a VM change on a quiet day.
 	MaintenanceWindow = Exception{"reference/os-updates.md", "the controller runs `hlctl update` for the Spec's guests once per window."}
 	// FewServers, ServersOnOneHost and EmergencyStop let a command interrupt the quorum.
