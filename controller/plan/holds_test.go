@@ -2,6 +2,7 @@ package plan_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -106,4 +107,35 @@ func TestArchivesOfAStaleCopyPushNothingOut(t *testing.T) {
 	w.nas().Retention = ""
 	w.host.VMs[201].Vmgenid = "rolled back"
 	expect.DeepEqual(t, "after a rollback", results(3*day), []string{kept, kept, "deleted", "deleted", "deleted"})
+}
+
+func TestDeletedClaimHoldsAnArchiveForAMonthUnlessTheNextBackupNeedsItsRoom(t *testing.T) {
+	w := newPruningWorld(t)
+	for age := range time.Duration(4) {
+		w.addNoted(age*day, jobNotes).Disks = map[string]string{"scsi1": "local"}
+		w.Archives[age].Bytes = 100 << 30
+	}
+	last := w.Archives[3]
+	deletedAgo := func(age time.Duration, isSpaceCurrent bool) func(*assess.Desired) {
+		return func(want *assess.Desired) {
+			claim := records.Volume{Name: "pvc-1", Claim: "apps/old", Guest: "worker-1", Path: "/srv/old"}
+			claim.MarkPresent(records.VolumeDisk{VMID: 201, UUID: last.GetUuid(), Slot: "scsi1"}, records.Period{From: w.Now.Add(-99 * day), To: w.Now.Add(-age)})
+			claim.Folder = records.FolderMissing
+			want.Volumes.Deleted = []records.Volume{claim}
+			want.Operation.Pruning = &assess.PruningRequest{Listed: w.Now, IsSpaceCurrent: isSpaceCurrent}
+		}
+	}
+
+	const held = "[before-loss] flag false"
+	expect.Equal(t, "with room", w.afterPruning(last, deletedAgo(60*time.Hour, true)), held)
+
+	w.nas().FreeBytes = 1 << 30
+	expect.Equal(t, "while another archive is surplus", w.afterPruning(last, deletedAgo(60*time.Hour, true)), held)
+
+	w.Archives = slices.Delete(w.Archives, 2, 3)
+	expect.Equal(t, "just after a pruning", w.afterPruning(last, deletedAgo(60*time.Hour, false)), held)
+	expect.Equal(t, "without room", w.afterPruning(last, deletedAgo(60*time.Hour, true)), "deleted")
+
+	w.Now = w.Now.Add(30 * day)
+	expect.Equal(t, "after a month", w.afterPruning(last, deletedAgo(30*day+60*time.Hour, false)), "deleted")
 }

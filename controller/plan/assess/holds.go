@@ -29,9 +29,11 @@ const (
 // hold has the reasons for which an archive stays.
 type hold struct {
 	passed, beforeLoss, manual bool
-	// deletedClaims gives way if the next backup would not fit.
-	deletedClaims bool
+	deletedClaims              bool
 }
+
+// mayGiveWay reports whether the hold ends if the next backup would not fit.
+func (h hold) mayGiveWay() bool { return h == hold{deletedClaims: true} }
 
 // listedArchive is an archive of a guest, with the list that has it.
 type listedArchive struct {
@@ -165,12 +167,12 @@ func (st *State) IsPrunedByOthers(storage string) bool {
 	return false
 }
 
-// ArchiveChanges returns what the notes and the flags of a guest's archives lack, for the holds that last.
-func (st *State) ArchiveChanges(g *Guest, keepsDeletedClaims bool) (all []*homelabv1.ArchiveChange) {
+// ArchiveChanges returns what the notes and the flags of a guest's archives lack.
+func (st *State) ArchiveChanges(g *Guest) (all []*homelabv1.ArchiveChange) {
 	for _, a := range st.archivesOf(g) {
 		h := st.holdsOf(g)[a.GetVolid()]
-		h.deletedClaims = h.deletedClaims && keepsDeletedClaims
-		c := st.describeWanted(g, a, h, st.IsPrunedByOthers(a.list.Storage))
+		givesWay := h.mayGiveWay() && st.LacksRoomForJob(a.list.Storage)
+		c := st.describeWanted(g, a, h, st.IsPrunedByOthers(a.list.Storage) && !givesWay)
 		if c.GetTag() != "" || c.GetProtected() != a.GetProtected() || !slices.Equal(c.GetWords(), a.GetWords()) {
 			all = append(all, c)
 		}

@@ -103,6 +103,16 @@ func (j *BackupJob) sortArchives(st *State, g *Guest) PrunableArchives {
 	return own
 }
 
+// WithoutYieldingHolds returns the archives after those holds have ended that give way to the next backup.
+func (st *State) WithoutYieldingHolds(own PrunableArchives) PrunableArchives {
+	yielding := xslices.Filter(own.Held, func(a *homelabv1.Archive) bool {
+		return st.holdsOf(own.Guest)[a.GetVolid()].mayGiveWay() && backupjob.IsPrunable(a)
+	})
+	own.Counted = slices.Concat(own.Counted, yielding)
+	slices.SortStableFunc(own.Counted, func(a, b *homelabv1.Archive) int { return b.GetAt().AsTime().Compare(a.GetAt().AsTime()) })
+	return own
+}
+
 // Surplus returns the archives that none of the retentions keeps.
 func (own PrunableArchives) Surplus(zone *time.Location, retentions ...backupjob.Retention) []*homelabv1.Archive {
 	surplus := slices.Clone(own.Counted)

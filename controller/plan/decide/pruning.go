@@ -47,10 +47,13 @@ func pruneArchives(p *planner, op assess.Operation) {
 
 	req := cmp.Or(op.Pruning, &assess.PruningRequest{Listed: p.Now})
 	all := prunings{}
-	deletes := addDeletions(p, req, all)
-	needsRoom := req.IsSpaceCurrent && len(deletes) == 0 && p.LacksRoomForJob(p.Spec.BackupStorage())
+	deletes := addDeletions(p, req, all, false)
+	if len(deletes) == 0 && req.IsSpaceCurrent && p.LacksRoomForJob(p.Spec.BackupStorage()) {
+		deletes = addDeletions(p, req, all, true)
+	}
+
 	for _, g := range p.Guests {
-		for _, c := range p.ArchiveChanges(g, !needsRoom) {
+		for _, c := range p.ArchiveChanges(g) {
 			volid := c.GetArchive().GetVolid()
 			mustWait := backupjob.EndsHold(c) && slices.Contains(req.Uncounted, g.UUID)
 			if h := p.FindHostWithArchive(g, volid); h != nil && !mustWait && !slices.Contains(deletes, volid) {
@@ -74,13 +77,16 @@ func compareStorages(a, b storageOfHost) int {
 
 // addDeletions returns the volume ids that it has added. An archive stays if the recorded retention or the Spec's keeps it, because the
 // apply of a higher retention may not have reached the job.
-func addDeletions(p *planner, req *assess.PruningRequest, all prunings) (volids []string) {
+func addDeletions(p *planner, req *assess.PruningRequest, all prunings, needsRoom bool) (volids []string) {
 	for _, j := range p.BackupJobs(assess.Outlook{}) {
 		if j.Unusable.Blocks() || j.RecordedRetention().Limit() == 0 {
 			continue
 		}
 
 		for _, own := range j.OwnArchives(p.State) {
+			if needsRoom {
+				own = p.WithoutYieldingHolds(own)
+			}
 			surplus := slices.Concat(own.Surplus(p.Now.Location(), j.RecordedRetention(), j.Retention()), own.Stale)
 			mayShowLoss := slices.Contains(req.Uncounted, own.Guest.UUID) || own.Listed.After(req.Listed)
 			if len(surplus) == 0 || mayShowLoss || own.Host.Blocked.Blocks() {
