@@ -13,10 +13,7 @@ import (
 // judgeBackupTests adds a problem for each of the guest's volumes whose backup has failed its test, and one for the overdue tests.
 func (j *judge) judgeBackupTests(g *controllerv1.GuestStatus) {
 	for _, group := range words.GroupUnreadVolumes(g.GetTests()) {
-		t := group.Test
-		isOnlyLoss := len(t.GetContent().GetDamaged()) == 0 && !t.GetArchiveDamaged() &&
-			slices.ContainsFunc(g.GetFileLosses(), func(loss *homelabv1.FileLoss) bool { return loss.GetName() == t.GetName() })
-		if t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !isOnlyLoss {
+		if t := group.Test; t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED {
 			goBack, accept := words.FailedTestFixes(t, j.now)
 			p := j.add(BackupTestFailed, Subject{Type: Cluster, Name: t.GetName()}, goBack, "The backup of %s has failed its test",
 				human.Abbreviate(group.Names, maxNames))
