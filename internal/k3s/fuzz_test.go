@@ -1,6 +1,8 @@
 package k3s
 
 import (
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -36,7 +38,10 @@ func FuzzGuestTexts(f *testing.F) {
 	})
 }
 
-// shellUnquote unquotes one word of single quotes and escaped quotes, as a POSIX shell does.
+// printedByte matches the quoted form of a byte that is not UTF-8.
+var printedByte = regexp.MustCompile(`^"\$\(printf '\\([23][0-7]{2})'\)"`)
+
+// shellUnquote unquotes one word of single quotes, escaped quotes and printed bytes, as a POSIX shell does.
 // ok is false if the shell would expand a part of the text, or split it into several words.
 func shellUnquote(word string) (text string, ok bool) {
 	var b strings.Builder
@@ -52,6 +57,11 @@ func shellUnquote(word string) (text string, ok bool) {
 		case strings.HasPrefix(word, `\'`):
 			b.WriteByte('\'')
 			word = word[2:]
+		case printedByte.MatchString(word):
+			match := printedByte.FindStringSubmatch(word)
+			value, _ := strconv.ParseUint(match[1], 8, 8) // the pattern allows only a byte
+			b.WriteByte(byte(value))
+			word = word[len(match[0]):]
 		default:
 			return b.String(), false
 		}
