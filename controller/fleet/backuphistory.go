@@ -68,7 +68,7 @@ func (f *Fleet) ChangeBackupHistory(ctx context.Context, uuid string, change fun
 
 // TrackBackedUpVMs records the vmgenid and the retention of each VM that a job backs up. It uses the store only after a change.
 func (f *Fleet) TrackBackedUpVMs(ctx context.Context) (err error) {
-	seen := f.findBackedUpVMs()
+	seen := f.findBackedUpVMs(ctx)
 	last := *cmp.Or(f.backups.recorded.Load(), new(map[string]observedVM))
 	for uuid, vm := range seen {
 		if last[uuid] == vm {
@@ -87,12 +87,13 @@ func (f *Fleet) TrackBackedUpVMs(ctx context.Context) (err error) {
 }
 
 // findBackedUpVMs omits a uuid that two VMs have, because either may be the guest.
-func (f *Fleet) findBackedUpVMs() map[string]observedVM {
+func (f *Fleet) findBackedUpVMs(ctx context.Context) map[string]observedVM {
+	removed := f.Observer.removedHosts(ctx)
 	seen := map[string]observedVM{}
 	copies := map[string]int{}
-	for _, h := range f.Observer.All() {
+	for host, h := range f.Observer.All() {
 		for _, vm := range h.Observation.GetVms() {
-			if m, _ := mark.Parse(vm.GetMark()); h.Removed || m.Fleet != f.Name || mark.IsRetired(vm.GetMark()) {
+			if m, _ := mark.Parse(vm.GetMark()); removed[host] || m.Fleet != f.Name || mark.IsRetired(vm.GetMark()) {
 				continue
 			}
 

@@ -71,7 +71,7 @@ func (f *Fleet) countFiles(ctx context.Context, lists map[string]records.Archive
 	}
 	f.backups.awaitsCounts.Store(len(uncounted) > 0)
 
-	present := f.findBackedUpVMs()
+	present := f.findBackedUpVMs(ctx)
 	for uuid := range histories {
 		if _, exists := present[uuid]; !exists && len(backups[uuid]) == 0 {
 			err = errors.Join(err, f.Store.Volumes.DeleteHistory(ctx, uuid))
