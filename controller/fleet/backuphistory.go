@@ -66,7 +66,7 @@ func (f *Fleet) ChangeBackupHistory(ctx context.Context, uuid string, change fun
 	return f.Store.Volumes.PutHistory(ctx, uuid, h)
 }
 
-// TrackBackedUpVMs records the vmgenid and the retention of each VM that a job backs up. It uses the store only after a change.
+// TrackBackedUpVMs records the vmgenid and the retention of each VM that a job backs up. It writes a history only after a change.
 func (f *Fleet) TrackBackedUpVMs(ctx context.Context) (err error) {
 	seen := f.findBackedUpVMs(ctx)
 	last := *cmp.Or(f.backups.recorded.Load(), new(map[string]observedVM))

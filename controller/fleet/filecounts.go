@@ -70,6 +70,9 @@ func (f *Fleet) countFiles(ctx context.Context, lists map[string]records.Archive
 		}
 	}
 	f.backups.awaitsCounts.Store(len(uncounted) > 0)
+	if len(histories) == 0 { // each history has a guest
+		return uncounted, nil
+	}
 
 	present := f.findBackedUpVMs(ctx)
 	for uuid := range histories {

@@ -82,10 +82,10 @@ func (st *State) lastRetention() (_ backupjob.Retention, known bool) {
 
 // chooseRetention returns the retention that the Spec asks for.
 func (j *BackupJob) chooseRetention(st *State) string {
-	switch last, known := st.lastRetention(); {
-	case st.Spec.Backups.Retention != "":
+	if st.Spec.Backups.Retention != "" {
 		return st.Spec.Backups.Retention
-	case known:
+	}
+	if last, known := st.lastRetention(); known {
 		return j.spellRetention(last)
 	}
 

@@ -52,11 +52,12 @@ func totalsMessage(t records.Totals) *homelabv1.FileTotals {
 // findArchiveOfDeletedClaims returns the volume id of the archive with most bytes of the guest's recently deleted claims, or "". Without a
 // file list, a claim counts as one byte.
 func (st *State) findArchiveOfDeletedClaims(g *Guest) string {
+	present := st.CoverageOf(g.Name)
 	bytes := map[string]int64{}
 	var archives []*homelabv1.ArchiveTime
 	for i, v := range st.DeletedVolumes() {
 		periods := st.Volumes().Deleted[i].Periods
-		isBack := slices.ContainsFunc(st.CoverageOf(g.Name), func(present *homelabv1.VolumeStatus) bool { return present.GetPath() == v.GetPath() })
+		isBack := slices.ContainsFunc(present, func(other *homelabv1.VolumeStatus) bool { return other.GetPath() == v.GetPath() })
 		if v.GetGuest() != g.Name || isBack || len(periods) == 0 || st.Now.Sub(periods[len(periods)-1].To) > deletedClaimPeriod {
 			continue
 		}

@@ -21,10 +21,7 @@ const (
 	Protected = "homelab-protected"
 )
 
-// WordPattern matches each of the words.
-const WordPattern = Passed + "|" + BeforeLoss + "|" + Stale + "|" + Protected
-
-var anyWord = regexp.MustCompile(`(?:^| )(?:` + WordPattern + `)\b`)
+var anyWord = regexp.MustCompile(`(?:^| )(?:` + Passed + "|" + BeforeLoss + "|" + Stale + "|" + Protected + `)\b`)
 
 // IsHold reports whether a word keeps its archive from being pruned.
 func IsHold(word string) bool { return word == Passed || word == BeforeLoss }
