@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/tools/txtar"
 
@@ -26,6 +27,7 @@ type volumeScene struct {
 	folders string // what the worker shows of them, in YAML; empty if it has crashed
 	noMount bool
 	left    bool // the worker is recorded as out of the cluster
+	cleaned bool // the worker has left the cluster and joined it again since the last scene
 	apiDown bool
 }
 
@@ -35,6 +37,11 @@ func newVolumeStory(t *testing.T, scenes ...volumeScene) (s *story) {
 	var stored []byte
 	for _, scene := range scenes {
 		s = parseStory(t, txtar.Parse([]byte(scene.text(t))))
+		if scene.cleaned {
+			worker := s.want.Guests["worker"]
+			worker.CleanedAt = s.now.Add(time.Second)
+			s.want.Guests["worker"] = worker
+		}
 		if stored != nil {
 			s.want.History = nil
 			if err := json.Unmarshal(stored, &s.want.History); err != nil {
@@ -91,6 +98,8 @@ func TestFilesWithoutAClaimProtectTheirDisk(t *testing.T) {
 		"without a record":          {[]volumeScene{{folders: withFiles(photosFolder)}}, true},
 		"the worker was off":        {[]volumeScene{{volume: photosFolder}, {left: true}}, true},
 		"in another folder":         {restored("/srv/a"), true},
+		"after a fast restore":      {[]volumeScene{{volume: "/srv/a", folders: "{}"}, {cleaned: true, folders: "{}"}}, true},
+		"whose claim was deleted":   {[]volumeScene{{volume: "/srv/a", folders: "{}"}, {folders: "{}"}}, false},
 		"which was not checked":     {append(restored("/srv/a"), volumeScene{folders: "{}"}), true},
 		"which is empty now":        {append(restored("/srv/a"), volumeScene{folders: "{empty: [/srv/a]}"}), false},
 		"which was claimed again":   {append(restored("/srv/a"), volumeScene{volume: "/srv/a", folders: withFiles("/srv/a")}), false},

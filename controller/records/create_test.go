@@ -42,7 +42,7 @@ func TestRecreationKeepsOrClearsEachFieldOfTheRecord(t *testing.T) {
 	changed := strings.Fields(`Generation Began EarlierDisks`)
 	cleared := strings.Fields(`MovedFrom HostKeys MachineID Image ImageSHA256 OwnNetworkData Joined SQLite ClusterDiscarded OlderCopy
 		TrackedSinceCreation Stale Unverified ClusterUnverified VerifyFailure ClusterVerifyFailure NodeName Role User EarlierNode
-		GuestSettings Packages AtAdoption DataDisks Mounts SeenMounts Disk ReadyAt SettledRestore Failures Attempts StoppedByHomelab Restarting
+		GuestSettings Packages AtAdoption DataDisks Mounts SeenMounts Disk ReadyAt CleanedAt SettledRestore Failures Attempts StoppedByHomelab Restarting
 		InterimStop Outage StartFailure Deleted Removed LastSettings K3s K3sFiles NodeLabels NodeTaints Updating Installation BackAt`)
 
 	var old Guest

@@ -116,6 +116,8 @@ type Guest struct {
 	// zero if it is unknown or has not happened yet.
 	Began   time.Time `json:"began,omitzero"`
 	ReadyAt time.Time `json:"readyAt,omitzero"`
+	// CleanedAt is when k3s and its cluster's data were last removed from the guest.
+	CleanedAt time.Time `json:"cleanedAt,omitzero"`
 	// SettledRestore is the time of the VM's last restore in Proxmox, once all servers have been healthy after it.
 	SettledRestore time.Time `json:"settledRestore,omitzero"`
 	// Failures counts the consecutive generations before this one that never became healthy.

@@ -291,6 +291,7 @@ func (r *Guest) recordLearned(a homelabv1.Action, l *agentv1.Learned, isNode boo
 
 	switch a {
 	case homelabv1.Action_ACTION_CLEAN:
+		r.CleanedAt = now
 		r.Installation = nil
 		r.ClusterDiscarded = false
 		r.OlderCopy = false

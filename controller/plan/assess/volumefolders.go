@@ -24,7 +24,7 @@ func (st *State) volumeFolders(g *Guest) []cluster.Volume {
 
 	folders := last.volumes()
 	lastBound, _ := g.History.symptomOf(SignalVolumes, uuid)
-	if !g.Record.Lifecycle().InCluster() {
+	if !g.Record.Lifecycle().InCluster() || g.Record.CleanedAt.After(lastBound.Last) { // a fast restore may lie between two observations
 		folders = append(folders, lastBound.volumes()...)
 	}
 	for _, folder := range g.Probe.GetVolumeFolders().GetWithFiles() {
