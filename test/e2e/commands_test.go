@@ -73,7 +73,7 @@ func (l *lab) mustRefuse(spec, guest string, words ...string) {
 	before := len(l.calls())
 	l.mustTouchNothing(l.mustApply(spec, 3))
 	for _, c := range l.calls()[before:] {
-		if !c.byHand() && c.isMutating() {
+		if !c.byHand() && c.isMutating() && !c.concernsArchives() {
 			l.t.Errorf("a refused apply called %q on %s", c.Argv, c.Host)
 		}
 	}

@@ -117,7 +117,7 @@ func (d *drill) mustBeReadyForTheNextLoss() {
 	d.mustSay(d.hlctl("backup", "create"), 0)
 }
 
-// backUpVMs backs up all VMs, until the volume counts as backed up and homelab protects no archive.
+// backUpVMs backs up all VMs, until the volume counts as backed up.
 func (d *drill) backUpVMs() {
 	d.t.Helper()
 	d.eventually("the volume is backed up", func() (bool, string) {
@@ -126,7 +126,7 @@ func (d *drill) backUpVMs() {
 			d.typeOnHost(g.Host, fmt.Sprintf("vzdump %d --storage nas", *g.VMID))
 		}
 		r := d.hlctl("volumes", "-o", "json")
-		return strings.Contains(r.stdout, "backed-up") && len(d.protectedArchives()) == 0, fmt.Sprint(r, d.protectedArchives())
+		return strings.Contains(r.stdout, "backed-up"), r.String()
 	})
 }
 

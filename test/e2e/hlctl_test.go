@@ -333,8 +333,7 @@ func (l *lab) mustChangeNothing(spec string) runResult {
 		l.t.Errorf("summary.Done = %v, want 0\n%s\n%q", a.summary.Done, a, a.steps())
 	}
 	for _, c := range l.calls()[before:] {
-		listsBackups := slices.Contains(c.Argv, "get") && slices.Contains(c.Argv, "--content") // in the background, after a loss or a recovery
-		if !c.byHand() && !listsBackups {
+		if !c.byHand() && !c.concernsArchives() {
 			l.t.Errorf("the second apply called %s: %q", c.Host, c.Argv)
 		}
 	}

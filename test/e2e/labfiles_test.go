@@ -58,6 +58,14 @@ func (c call) byHand() bool {
 	return slices.ContainsFunc(c.Environment, func(v string) bool { return strings.HasPrefix(v, "HL_LAB_HAND=") })
 }
 
+// concernsArchives reports whether the call lists, annotates or deletes archives. The controller does that in the background at any time,
+// so only the summary of a run shows whether that run has changed an archive.
+func (c call) concernsArchives() bool {
+	lists := slices.Contains(c.Argv, "get") && slices.Contains(c.Argv, "--content")
+	namesArchive := slices.ContainsFunc(c.Argv, func(arg string) bool { return strings.Contains(arg, ":backup/") })
+	return lists || (namesArchive && slices.Contains([]string{"pvesh", "pvesm"}, filepath.Base(c.Argv[0])))
+}
+
 // readOnly are the verbs of the simulated programs that change nothing.
 var readOnly = map[string][]string{
 	"qm":         {"list", "status", "config", "pending", "help", "showcmd", "listsnapshot", "wait", "guest"},
