@@ -16,7 +16,7 @@ const eventsPerHistory = 40
 // weights favour the events that take long or move data, and those that interrupt them. Any other kind has the weight 1.
 var weights = map[string]int{
 	"move": 8, "owner-destroys": 4, "host-dies": 3, "update": 5, "recreate": 2, "restart": 2, "pause": 2, "ctrl-c": 2, "kill-controller": 3,
-	"crash": 2, "nas-stalls": 2, "delete-file": 2, "owner-protects": 2, "doctor": 2, "apply": 3,
+	"crash": 2, "nas-stalls": 2, "delete-file": 2, "wipe": 3, "owner-protects": 2, "doctor": 2, "apply": 3,
 }
 
 type dice struct{ *rand.Rand }

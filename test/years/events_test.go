@@ -115,6 +115,7 @@ var commandKinds = []kind{
 	{name: "pause", commands: []string{"pause", "resume"}, targets: noTarget, lasts: true, begin: (*world).pause},
 	{name: "restore-file", commands: []string{"volumes restore"}, targets: guestWithData, begin: (*world).restoreFile},
 	{name: "restore-folder", targets: guestWithData, begin: (*world).restoreFolder},
+	{name: "accept-loss", targets: guestWithData, begin: (*world).acceptLoss},
 	{name: "doctor", targets: noTarget, begin: func(w *world, _ event) { go w.runDoctor() }},
 	{name: "ctrl-c", targets: noTarget, begin: (*world).pressCtrlC},
 }
@@ -130,6 +131,7 @@ var faultKinds = []kind{
 	{name: "recover", commands: []string{"recover"}, targets: oneOf("new-records", "old-records", "no-records"), lasts: true, begin: (*world).recoverController},
 	{name: "new-kernel", targets: anyGuest, begin: func(w *world, e event) { w.offerKernel(e.target) }},
 	{name: "delete-file", targets: guestWithData, begin: (*world).deleteFile},
+	{name: "wipe", targets: guestWithData, begin: (*world).wipe},
 }
 
 // recentArchives count back from the newest archive of photos.

@@ -18,7 +18,10 @@ import (
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
-const fileBytes = 4 << 20
+const (
+	fileBytes    = 4 << 20
+	libraryFiles = 40
+)
 
 func fileName(file int) string { return fmt.Sprint(file, ".jpg") }
 
@@ -71,6 +74,35 @@ func (s service) CheckRestore(_ context.Context, req *agentv1.CheckRestoreReques
 	return &agentv1.CheckRestoreResponse{}, err
 }
 
+// CountFiles answers as if each archive had a list beside it.
+func (s service) CountFiles(_ context.Context, req *agentv1.CountFilesRequest) (*agentv1.CountFilesResponse, error) {
+	w := s.w
+	defer w.lock()()
+	if w.site.NAS.State != memorytest.NASOnline {
+		return &agentv1.CountFilesResponse{Pending: true}, nil
+	}
+
+	resp := &agentv1.CountFilesResponse{}
+	for _, backup := range req.GetBackups() {
+		totals := &agentv1.BackupTotals{}
+		if a := w.findArchive(backup.GetVolid()); a != nil && w.dataOf(a.VM) != nil {
+			files := int64(len(w.filesOf(a.VM)))
+			all := &homelabv1.FileTotals{Files: files, Bytes: files * fileBytes}
+			totals.Folders = map[string]*homelabv1.FileTotals{w.entryOf(a.VM).mount: all, w.entryOf(a.VM).folder(): all}
+		}
+		resp.Backups = append(resp.Backups, totals)
+	}
+	return resp, nil
+}
+
+// findArchive returns nil if the NAS has no such archive.
+func (w *world) findArchive(volid string) *memorytest.Archive {
+	if i := slices.IndexFunc(w.site.NAS.Archives, func(a *memorytest.Archive) bool { return a.Volid == volid }); i >= 0 {
+		return w.site.NAS.Archives[i]
+	}
+	return nil
+}
+
 // CompareFolder answers as if each archive had a list. A file has only one version.
 func (s service) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequest) (*agentv1.CompareFolderResponse, error) {
 	w := s.w
@@ -83,13 +115,13 @@ func (s service) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequ
 	found := &homelabv1.FolderComparison{IsFolder: path.Join(req.GetTarget().GetVolume(), req.GetTarget().GetPath()) == w.entryOf(v).folder()}
 	missing := map[int]*homelabv1.MissingFiles{}
 	for backup, saved := range req.GetSaved() {
-		i := slices.IndexFunc(w.site.NAS.Archives, func(a *memorytest.Archive) bool { return a.Volid == saved.GetVolid() })
-		found.Backups = append(found.Backups, &homelabv1.ComparedBackup{Listed: i >= 0})
-		if i < 0 || !found.GetIsFolder() {
+		a := w.findArchive(saved.GetVolid())
+		found.Backups = append(found.Backups, &homelabv1.ComparedBackup{Listed: a != nil})
+		if a == nil || !found.GetIsFolder() {
 			continue
 		}
 
-		for _, file := range xslices.Without(w.filesOf(w.site.NAS.Archives[i].VM), func(file int) bool { return slices.Contains(w.filesOf(v), file) }) {
+		for _, file := range xslices.Without(w.filesOf(a.VM), func(file int) bool { return slices.Contains(w.filesOf(v), file) }) {
 			if missing[file] == nil {
 				missing[file] = &homelabv1.MissingFiles{Files: 1, Bytes: fileBytes, Examples: []string{fileName(file)}}
 				found.Missing = append(found.Missing, missing[file])
@@ -146,12 +178,12 @@ func (s service) readArchive(ctx context.Context, req *agentv1.CopyFilesRequest)
 
 	defer w.lock()()
 	w.stir()
-	i := slices.IndexFunc(w.site.NAS.Archives, func(a *memorytest.Archive) bool { return a.Volid == req.GetFiles().GetArchive() })
-	if i < 0 || w.site.NAS.State != memorytest.NASOnline {
+	a := w.findArchive(req.GetFiles().GetArchive())
+	if a == nil || w.site.NAS.State != memorytest.NASOnline {
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "%s cannot be read", req.GetFiles().GetArchive())
 	}
 	_, err = s.findBootedVM(req.GetWant())
-	return w.filesOf(w.site.NAS.Archives[i].VM), err
+	return w.filesOf(a.VM), err
 }
 
 func (s service) EndCopy(_ context.Context, req *agentv1.EndCopyRequest) (*agentv1.EndCopyResponse, error) {
@@ -190,4 +222,17 @@ func (w *world) restoreFolder(e event) {
 			w.hlctl(strings.TrimSuffix(file.command, fileName(file.number)))
 		}
 	}()
+}
+
+// wipe deletes all files of a guest.
+func (w *world) wipe(e event) {
+	if v, found := w.findCurrentVM(e.target); found && isUp(v.VM) {
+		w.oracle.Wipe(e.target)
+		w.writeFiles(v.VM, nil)
+	}
+}
+
+func (w *world) acceptLoss(e event) {
+	w.oracle.AcceptLoss(e.target)
+	w.typef("volumes test --accept --yes %s", e.target)
 }

@@ -114,9 +114,19 @@ func (w *world) writeFiles(v *memorytest.VM, files []int) {
 	w.writes[disk.Content] = written
 }
 
+// addFile adds a file to a guest's data disk, or a library to an empty disk.
 func (w *world) addFile(v *memorytest.VM) {
-	w.lastFile++
-	w.writeFiles(v, append(w.filesOf(v), w.lastFile))
+	count := 1
+	if w.dataOf(v) == nil {
+		count = libraryFiles
+	}
+
+	files := w.filesOf(v)
+	for range count {
+		w.lastFile++
+		files = append(files, w.lastFile)
+	}
+	w.writeFiles(v, files)
 }
 
 // bootSystem is what happens inside a VM that starts.

@@ -132,6 +132,8 @@ func (o *Oracle) DeleteArchive(a *Archive) {
 		o.reportf(KeptArchive, "%s of backup create is deleted within 14 days", a.name)
 	case len(live) > 0 && a == live[len(live)-1]:
 		o.reportf(KeptArchive, "%s is deleted, which is the newest archive of %s", a.name, g.name)
+	case slices.Equal(o.archivesWithWipedFiles(g), []*Archive{a}):
+		o.reportf(WipedFiles, "%s is deleted, which is the last archive with the files of %s", a.name, g.name)
 	case !someRetentionAllows:
 		o.reportf(KeptArchive, "%s is deleted, which %v keeps", a.name, g.retentions)
 	}
@@ -159,6 +161,9 @@ func (o *Oracle) PassDoctor() {
 		isNew := time.Since(g.since) <= BackedUpWithin
 		if g.latest != nil && !isNew && !slices.ContainsFunc(o.liveArchives(g), isRecent) {
 			o.reportf(GreenDoctor, "doctor passes, and %s has no archive of the last three days", g.name)
+		}
+		if o.showsWipe(g) {
+			o.reportf(WipedFiles, "doctor passes, and %s has lost its files", g.name)
 		}
 	}
 }

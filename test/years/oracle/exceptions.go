@@ -33,6 +33,9 @@ var (
 	EmergencyStop    = Exception{"reference/safety-checks.md", "**`guests stop`, a reset, a restore and `destroy` only warn,**"}
 	// ManualArchives lets the retention apply to a fourth archive of `backup create`.
 	ManualArchives = Exception{"guide/volumes.md", "A guest's newest three such archives are held for 14 days."}
+	// SmallLoss and AcceptedLoss let the retention apply to the last archive with deleted files.
+	SmallLoss    = Exception{"reference/volumes.md", "A loss is all files, more than half and at least 20 of them"}
+	AcceptedLoss = Exception{"reference/volumes.md", "The volume then has a loss only below half of the accepted totals"}
 	// SleepingNAS lets the status miss a change of the archives, which is why only doctor is judged.
 	SleepingNAS = Exception{"reference/volumes.md", "otherwise every 12 hours, which can wake a NAS. `hlctl volumes` and `hlctl doctor` list them at once."}
 )
@@ -40,5 +43,5 @@ var (
 // Exceptions lists all exceptions.
 var Exceptions = []Exception{
 	StoppedOnPurpose, HealOff, ReportPolicy, Paused, LostVM, Recovered, NoRollback, RepairInProgress, MaintenanceWindow,
-	FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, SleepingNAS,
+	FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, SmallLoss, AcceptedLoss, SleepingNAS,
 }

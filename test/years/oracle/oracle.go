@@ -30,12 +30,14 @@ const (
 	QuietDays Promise = "quiet-days"
 	// FileReturns says that a file which a kept archive has can be restored.
 	FileReturns Promise = "file-returns"
+	// WipedFiles says that after the deletion of all files of a guest, the last archive with them stays, and doctor fails.
+	WipedFiles Promise = "wiped-files"
 	// Quorum says that no command costs etcd its quorum.
 	Quorum Promise = "quorum"
 )
 
 // Promises lists all promises.
-var Promises = []Promise{LatestWrite, KeptArchive, KeepsRunning, QuickRepair, ComesBack, GreenDoctor, QuietDays, FileReturns, Quorum}
+var Promises = []Promise{LatestWrite, KeptArchive, KeepsRunning, QuickRepair, ComesBack, GreenDoctor, QuietDays, FileReturns, WipedFiles, Quorum}
 
 // These are the times in the promises.
 const (
@@ -54,13 +56,15 @@ type Oracle struct {
 }
 
 type guest struct {
-	name       string
-	since      time.Time // when it was added, or came back after a loss
-	latest     *Write    // nil for a guest without data
-	isLost     bool
-	atLoss     []*Archive  // the archives that it had when its disk was lost
-	retentions []Retention // any of them may be in effect
-	excuses    []excuse
+	name            string
+	since           time.Time // when it was added, or came back after a loss
+	latest          *Write    // nil for a guest without data
+	isLost          bool
+	atLoss          []*Archive  // the archives that it had when its disk was lost
+	retentions      []Retention // any of them may be in effect
+	excuses         []excuse
+	wipe            *wipe // nil unless its files are missing
+	hasAcceptedLoss bool
 }
 
 // New returns an oracle that calls report for each broken promise.

@@ -56,6 +56,24 @@ func (s *story) addNight(author oracle.Author) *oracle.Archive {
 	return a
 }
 
+// wipeLibrary backs up a library, deletes its files, and lets its retention pass. It returns the archive with the library.
+func (s *story) wipeLibrary() *oracle.Archive {
+	library := make([]int, 40)
+	for i := range library {
+		library[i] = 100 + i
+	}
+	s.writes = append(s.writes, s.Write(guest, s.latest(), library))
+	full := s.BeginArchive("full", guest, s.latest(), oracle.Job)
+	s.FinishArchive(full)
+
+	s.Wipe(guest)
+	for range 16 {
+		time.Sleep(day)
+		s.addNight(oracle.Job)
+	}
+	return full
+}
+
 func TestOracleTellsBrokenPromisesFromKeptOnes(t *testing.T) {
 	const none oracle.Promise = ""
 	for name, c := range map[string]struct {
@@ -99,6 +117,17 @@ func TestOracleTellsBrokenPromisesFromKeptOnes(t *testing.T) {
 			s.FinishArchive(s.BeginArchive("stale", guest, s.Write(guest, s.writes[2], nil), oracle.Job))
 			s.DeleteArchive(s.archives[5])
 		}, oracle.KeptArchive},
+
+		"the last archive with a wiped library is deleted": {func(s *story) { s.DeleteArchive(s.wipeLibrary()) }, oracle.WipedFiles},
+		"it is deleted after an acceptance": {func(s *story) {
+			full := s.wipeLibrary()
+			s.AcceptLoss(guest)
+			s.DeleteArchive(full)
+		}, none},
+		"doctor passes after a wipe": {func(s *story) {
+			s.wipeLibrary()
+			s.PassDoctor()
+		}, oracle.WipedFiles},
 
 		"doctor passes": {func(s *story) { s.PassDoctor() }, none},
 		"doctor passes without a recent archive": {func(s *story) {

@@ -35,7 +35,7 @@ func (o *Oracle) Write(name string, disk *Write, files []int) *Write {
 	}
 
 	if o.IsCurrent(name, disk) {
-		o.guests[name].latest = next
+		o.guests[name].setLatest(next)
 	}
 	return next
 }
@@ -85,7 +85,7 @@ func (o *Oracle) Start(name string, disk *Write) {
 	if g.isLost {
 		g.since = time.Now()
 	}
-	g.latest = disk
+	g.setLatest(disk)
 	g.isLost = false
 	g.atLoss = nil
 }
