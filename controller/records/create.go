@@ -95,6 +95,7 @@ func withNewIdentity(rec Guest, s *homelabv1.Step, newUUID string, now time.Time
 	return Guest{
 		Name: rec.Name, Host: s.GetHost(), VMID: s.GetVmid(), UUID: newUUID, Generation: generation,
 		MACs: rec.MACs, MemoryBytes: rec.MemoryBytes, AcrossVMs: rec.AcrossVMs, Began: now, CDROM: rec.CDROM, CDROMSHA256: rec.CDROMSHA256,
+		Recreating: rec.Recreating, // a recreation on another host gives the guest a new identity
 	}, nil
 }
 
