@@ -31,11 +31,7 @@ func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err 
 	}
 
 	if pl.req.IsLater() {
-		steps := goal.WithoutRestoredGuests(goal.UnapprovedSteps(p, pl.req.Approval), pl.req.Options.Restored)
-		if pl.restoring != "" {
-			steps = goal.WithoutRestoredNodes(steps, p)
-		}
-
+		steps := pl.findUnapprovedSteps(p)
 		if len(steps) > 0 && pl.req.Resumed {
 			return false, errdefs.Errorf(errdefs.ErrRefused, "the interrupted command was not resumed, because it would now %s, which was not in the confirmed plan\n  %v",
 				describeSteps(steps), pl.continueFix("to see the new plan and continue"))
@@ -60,6 +56,31 @@ func (pl *stagePlanner) checkConfirmation(p *homelabv1.Plan) (changed bool, err 
 			strings.Join(names, ", "), strings.Join(names, ","))
 	}
 	return false, nil
+}
+
+func (pl *stagePlanner) findUnapprovedSteps(p *homelabv1.Plan) []*homelabv1.Step {
+	steps := goal.WithoutRestoredGuests(goal.UnapprovedSteps(p, pl.req.Approval), pl.req.Options.Restored)
+	if pl.restoring != "" {
+		return goal.WithoutRestoredNodes(steps, p)
+	}
+	return steps
+}
+
+// skipUnconfirmedGuests makes the stage after a restore of VMs leave out the guests whose steps in p need a confirmation. A refusal
+// would leave the restored guests off. It reports whether the stage must plan again.
+func (pl *stagePlanner) skipUnconfirmedGuests(p *homelabv1.Plan) (hasSkipped bool) {
+	o := &pl.req.Options
+	if len(o.Restored) == 0 {
+		return false
+	}
+
+	for _, s := range pl.findUnapprovedSteps(p) {
+		if name := s.GetGuest(); name != "" && !slices.Contains(o.Unconfirmed, name) {
+			o.Unconfirmed = append(o.Unconfirmed, name)
+			hasSkipped = true
+		}
+	}
+	return hasSkipped
 }
 
 // yesConfirms reports whether --yes confirms p, which is not the plan that was shown.

@@ -105,6 +105,10 @@ func (sr *stageRun) planAndRun(ctx context.Context) (*request.Stage, error) {
 		return sr.planAndRun(ctx)
 	}
 
+	if sr.planning.skipUnconfirmedGuests(p) {
+		return sr.planAndRun(ctx)
+	}
+
 	p.Notes = append(p.Notes, sr.req.Notes...)
 	sr.req.Notes = nil
 	changed, err := sr.planning.checkConfirmation(p)

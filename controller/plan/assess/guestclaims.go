@@ -58,6 +58,9 @@ func checkNotBeingRestored(st *State, g *Guest) blocker.Reason {
 	if owner := st.Desired.Reserved[g.Name]; owner != "" && !claimed.Blocks() {
 		return blocker.Skipped("the guest is out of service for the unfinished " + owner).With(remediation.Status.To("to see what that command waits for"))
 	}
+	if slices.Contains(st.Desired.Unconfirmed, g.Name) && !claimed.Blocks() {
+		return blocker.Skipped("the guest's changes were not in the confirmed plan").With(remediation.Apply.To("to see and confirm them"))
+	}
 	return claimed
 }
 

@@ -26,6 +26,8 @@ type Desired struct {
 	Unaccounted map[string]bool
 	// Restored are the guests whose VMs an earlier phase of this request has restored.
 	Restored []string
+	// Unconfirmed are the guests that such a later phase skips, because their changes need a confirmation.
+	Unconfirmed []string
 	// Ownerless are the GuestsOfOtherSpecs that a deletion of all guests skips, because no record names their Spec.
 	Ownerless []string
 	// Others are the stored Specs beside this one.
