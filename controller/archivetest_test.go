@@ -20,8 +20,14 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func (sweptAgent) CountFiles(_ context.Context, req *agentv1.CountFilesRequest) (*agentv1.CountFilesResponse, error) {
-	return &agentv1.CountFilesResponse{Backups: slices.Repeat([]*agentv1.BackupTotals{{}}, len(req.GetBackups()))}, nil
+func (a sweptAgent) CountFiles(_ context.Context, req *agentv1.CountFilesRequest) (resp *agentv1.CountFilesResponse, _ error) {
+	resp = &agentv1.CountFilesResponse{Backups: slices.Repeat([]*agentv1.BackupTotals{{}}, len(req.GetBackups()))}
+	a.f.withLock(func() {
+		if a.swept.files.listsHang {
+			resp = &agentv1.CountFilesResponse{Pending: true}
+		}
+	})
+	return resp, nil
 }
 
 // changeArchives carries out the changes of a pruning.
@@ -131,6 +137,7 @@ func TestHoldFollowsTheBackupsThatPass(t *testing.T) {
 
 	expect.Contains(t, f.mustExit(0, "volumes test worker-1 --yes"), "3 files restored")
 	f.mustHold("1.vma")
+	expect.Contains(t, f.mustExit(0, "volumes ls apps/photos"), "TESTED KEPT FOR", "1.vma passed test")
 
 	f.addBackup(&homelabv1.VolumeContent{})
 	expect.Contains(t, f.mustExit(3, "volumes test worker-1 --yes"), "empty, but had 3 files", "hlctl volumes restore apps/photos --from 1.vma")
@@ -172,6 +179,25 @@ func TestHoldThatCannotBeWrittenIsAProblem(t *testing.T) {
 	f.mustHold("1.vma")
 	f.mustHold("1.vma")
 	expect.Absent(t, f.mustExit(0, "status"), "could not be pruned or held")
+}
+
+func TestTotalsThatNeverArriveAreAProblem(t *testing.T) {
+	t.Parallel()
+	f := newFleetWithBackup(t)
+	statusAfter := func(wait time.Duration) string {
+		f.clock.advance(wait)
+		f.mustRun("volumes")
+		f.c.reconcileOnce(t)
+		return f.mustExit(0, "status")
+	}
+
+	f.withLock(func() { f.files.listsHang = true })
+	f.addBackup(&homelabv1.VolumeContent{Files: 3})
+	expect.Absent(t, statusAfter(time.Minute), "could not be pruned or held")
+	expect.Contains(t, statusAfter(13*time.Hour), "could not be pruned or held", "the file lists of the new backups cannot be read")
+
+	f.withLock(func() { f.files.listsHang = false })
+	expect.Absent(t, statusAfter(time.Minute), "could not be pruned or held")
 }
 
 func TestNoBackupIsOpenedWithoutAYesOrDuringAPause(t *testing.T) {

@@ -39,6 +39,7 @@ type sweptFiles struct {
 
 	notesFail      error
 	isBackingUp    bool
+	listsHang      bool
 	whileUnpacking func()       // if set, the unpacking lasts until its call ends
 	check          func() error // answers CheckRestore
 	hasDatabase    bool         // the claim's backup has one, and its pod has the claim apps/wal too

@@ -36,6 +36,24 @@ func TestRestoreOfAVMNamesOnlyATrustedEarlierArchive(t *testing.T) {
 	}
 }
 
+func TestLostVMIsNotRestoredIfNothingSaysWhichOfTwoCopiesItWas(t *testing.T) {
+	for isRestored, generations := range map[bool][3]string{true: {"b", "a", "a"}, false: {"a", "b", "a"}} { // the newest comes first
+		s := afterLossOf("db")(t)
+		archives := []*homelabv1.Archive{s.archiveOf(206), s.addEarlierArchive(), s.addEarlierArchive()}
+		archives[2].Volid = "nas:backup/earliest.vma"
+		archives[2].At.Seconds -= 24 * 60 * 60
+		for i, a := range archives {
+			a.Vmgenid = generations[i]
+		}
+
+		p := s.plan()
+
+		restores := slices.ContainsFunc(p.GetSteps(), func(s *homelabv1.Step) bool { return s.GetVmRestore() != nil })
+		expect.Equal(t, "restores", restores, isRestored)
+		expect.Equal(t, render(p), strings.Contains(render(p), "two copies of the VM"), !isRestored)
+	}
+}
+
 func TestRestoreOfAVMNamesTheGoodArchiveOfAFailedVolume(t *testing.T) {
 	s := afterLossOf("db")(t)
 	good := s.addEarlierArchive()

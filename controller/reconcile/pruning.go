@@ -19,15 +19,19 @@ import (
 // ByPruning is the requester of the runs that prune archives.
 const ByPruning = "pruning"
 
-// maxListAge is the age of the oldest list by which archives are pruned.
-const maxListAge = 5 * time.Minute
+const (
+	// maxListAge is the age of the oldest list by which archives are pruned.
+	maxListAge = 5 * time.Minute
+	// maxCountWait is how long the pruning waits for the totals of a backup before that is a problem.
+	maxCountWait = 12 * time.Hour
+)
 
 // pruningTask is the state of the pruning of one Spec's archives. A controller that starts has none, and tries at once.
 type pruningTask struct {
 	task
 	settled atomic.Pointer[pruningResult]
-	// lastRun is when the last run has ended. Only the started task uses it.
-	lastRun time.Time
+	// lastRun is when the last run has ended, and waitsSince when the wait for totals began. Only the started task uses them.
+	lastRun, waitsSince time.Time
 }
 
 // pruningResult says that a listing has left nothing to prune, or why the pruning has failed.
@@ -71,7 +75,7 @@ func (r *Reconciler) pruneArchives(ctx context.Context, t *pruningTask, sp *spec
 	})
 	switch {
 	case len(p.GetSteps()) == 0 && len(w.Request.Op.Pruning.Uncounted) > 0:
-		return nil
+		return t.reportWait(r.fleet.Now())
 	case len(p.GetSteps()) == 0, isStale:
 		return &pruningResult{listed: w.LastListing("")}
 	}
@@ -85,11 +89,25 @@ func (r *Reconciler) pruneArchives(ctx context.Context, t *pruningTask, sp *spec
 	return &pruningResult{listed: w.LastListing(""), failure: remediation.TextOf(err).WithoutFixes()}
 }
 
+// reportWait returns a failure once the totals are overdue. The next check tries again in any case.
+func (t *pruningTask) reportWait(now time.Time) *pruningResult {
+	if now.Sub(t.waitsSince) < maxCountWait {
+		return nil
+	}
+	return &pruningResult{failure: "the file lists of the new backups cannot be read, because the backup storage hangs or a host agent is outdated"}
+}
+
 // planPruning first counts the files of the new backups, because those may show a loss.
 func (r *Reconciler) planPruning(ctx context.Context, t *pruningTask, sp *spec.Spec, w *fleet.State) (*homelabv1.Plan, error) {
 	uncounted, err := r.fleet.CountFiles(ctx, w)
 	if err != nil {
 		return nil, err
+	}
+
+	if len(uncounted) == 0 {
+		t.waitsSince = time.Time{}
+	} else if t.waitsSince.IsZero() {
+		t.waitsSince = r.fleet.Now()
 	}
 
 	request := &assess.PruningRequest{

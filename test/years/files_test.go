@@ -219,7 +219,7 @@ func (w *world) restoreFolder(e event) {
 	guest := w.findEntry(e.target)
 	go func() {
 		if file := w.chooseDeletedFile(guest); file.command != "" {
-			w.hlctl(strings.TrimSuffix(file.command, fileName(file.number)))
+			w.hlctl(file.folderCommand())
 		}
 	}()
 }
@@ -235,4 +235,19 @@ func (w *world) wipe(e event) {
 func (w *world) acceptLoss(e event) {
 	w.oracle.AcceptLoss(e.target)
 	w.typef("volumes test --accept --yes %s", e.target)
+}
+
+// undoWipe asks for the missing files of a wiped folder, and judges that. It waits.
+func (w *world) undoWipe(e *entry) {
+	w.awaitCalm()
+	command := w.chooseDeletedFile(e).folderCommand()
+	if command == "" || !w.holds(func() bool { return w.oracle.CanUndoWipe(e.name) }) {
+		return
+	}
+
+	if w.hlctl(command).code != 0 { // the nightly job may have begun
+		w.awaitCalm()
+		w.hlctl(command)
+	}
+	w.withLock(func() { w.oracle.FinishFolderRestore(e.name) })
 }

@@ -235,6 +235,7 @@ func (w *world) putRight() {
 
 	w.withLock(func() { w.judgeGuests(oracle.ComesBack) })
 	for _, e := range w.entries {
+		w.undoWipe(e)
 		w.restoreDeletedFile(e)
 	}
 }
@@ -337,6 +338,9 @@ type deletedFile struct {
 	// command restores it; empty if there is no such file.
 	command string
 }
+
+// folderCommand restores all files that the file's folder lacks.
+func (f deletedFile) folderCommand() string { return strings.TrimSuffix(f.command, fileName(f.number)) }
 
 // restoreDeletedFile brings back a deleted file, and judges that. If homelab does not find the file by itself, the user names its
 // archive. It waits.

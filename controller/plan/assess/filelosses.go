@@ -35,7 +35,20 @@ func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
 	}
 
 	slices.SortStableFunc(all, func(a, b *homelabv1.FileLoss) int { return a.GetNoticed().AsTime().Compare(b.GetNoticed().AsTime()) })
+	limitHolds(all)
 	return all
+}
+
+// limitHolds leaves the holds to the oldest losses. Those are the ones whose archives the retention would delete first.
+func limitHolds(losses []*homelabv1.FileLoss) {
+	held := map[string]bool{}
+	for _, loss := range losses {
+		volid := loss.GetHeld().GetVolid()
+		if len(held) < maxLossHolds {
+			held[volid] = true
+		}
+		loss.MayBePruned = !held[volid]
+	}
 }
 
 func findArchiveAt(v *homelabv1.VolumeStatus, at int64) *homelabv1.ArchiveTime {

@@ -130,11 +130,11 @@ func (st *State) ArchivesWithLosses(g *Guest) (volids []string) {
 	return volids
 }
 
-// archivesWithLostFiles returns the archives of the oldest losses. Those are the ones that the retention would delete first.
+// archivesWithLostFiles returns the archives that are held for lost files.
 func (st *State) archivesWithLostFiles(g *Guest) (volids []string) {
 	for _, loss := range st.FileLossesOf(g) {
-		if volid := loss.GetHeld().GetVolid(); len(volids) < maxLossHolds && !slices.Contains(volids, volid) {
-			volids = append(volids, volid)
+		if !loss.GetMayBePruned() {
+			volids = append(volids, loss.GetHeld().GetVolid())
 		}
 	}
 	return volids

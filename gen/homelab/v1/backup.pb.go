@@ -2430,10 +2430,12 @@ type FileLoss struct {
 	Left *FileTotals `protobuf:"bytes,3,opt,name=left,proto3" json:"left,omitempty"`
 	// When that backup began.
 	Noticed *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=noticed,proto3" json:"noticed,omitempty"`
-	// The archive that is held.
+	// The archive that has the files.
 	Held *ArchiveTime `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	// The volume's folder in the guest.
-	Folder        string `protobuf:"bytes,6,opt,name=folder,proto3" json:"folder,omitempty"`
+	Folder string `protobuf:"bytes,6,opt,name=folder,proto3" json:"folder,omitempty"`
+	// The retention applies to that archive, because the guest's earlier losses have all the holds.
+	MayBePruned   bool `protobuf:"varint,7,opt,name=may_be_pruned,json=mayBePruned,proto3" json:"may_be_pruned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2508,6 +2510,13 @@ func (x *FileLoss) GetFolder() string {
 		return x.Folder
 	}
 	return ""
+}
+
+func (x *FileLoss) GetMayBePruned() bool {
+	if x != nil {
+		return x.MayBePruned
+	}
+	return false
 }
 
 var File_homelab_v1_backup_proto protoreflect.FileDescriptor
@@ -2714,14 +2723,15 @@ const file_homelab_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"FileTotals\x12\x14\n" +
 	"\x05files\x18\x01 \x01(\x03R\x05files\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xef\x01\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\x93\x02\n" +
 	"\bFileLoss\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12(\n" +
 	"\x03had\x18\x02 \x01(\v2\x16.homelab.v1.FileTotalsR\x03had\x12*\n" +
 	"\x04left\x18\x03 \x01(\v2\x16.homelab.v1.FileTotalsR\x04left\x124\n" +
 	"\anoticed\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\anoticed\x12+\n" +
 	"\x04held\x18\x05 \x01(\v2\x17.homelab.v1.ArchiveTimeR\x04held\x12\x16\n" +
-	"\x06folder\x18\x06 \x01(\tR\x06folder*\x94\x01\n" +
+	"\x06folder\x18\x06 \x01(\tR\x06folder\x12\"\n" +
+	"\rmay_be_pruned\x18\a \x01(\bR\vmayBePruned*\x94\x01\n" +
 	"\x0fBackupSelection\x12 \n" +
 	"\x1cBACKUP_SELECTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19BACKUP_SELECTION_SELECTED\x10\x01\x12!\n" +

@@ -16,10 +16,15 @@ func (j *judge) judgeFileLosses(g *controllerv1.GuestStatus) {
 		}
 		reported[loss.GetName()] = true
 
+		fate := "is held until a new one has the files"
+		if loss.GetMayBePruned() {
+			fate = "has the files until it is pruned, because two others are held for earlier losses"
+		}
+
 		fix := remediation.RestoreFiles.To("to bring the files back", loss.GetName()+"/")
 		p := j.add(FilesLost, Subject{Type: Cluster, Name: loss.GetName()}, fix, "%s has lost most of its files", loss.GetName())
 		p.Detail = "in the backup of " + words.BackupTime(loss.GetNoticed().AsTime(), j.now) + ", " + words.DescribeLoss(loss) + "; the backup of " +
-			words.BackupTime(loss.GetHeld().GetAt().AsTime(), j.now) + " is held until a new one has the files"
+			words.BackupTime(loss.GetHeld().GetAt().AsTime(), j.now) + " " + fate
 		p.Else = remediation.TestVolumes.To("if they were deleted on purpose", "--accept", loss.GetName())
 	}
 }

@@ -30,7 +30,8 @@ const (
 	QuietDays Promise = "quiet-days"
 	// FileReturns says that a file which a kept archive has can be restored.
 	FileReturns Promise = "file-returns"
-	// WipedFiles says that after the deletion of all files of a guest, the last archive with them stays, and doctor fails.
+	// WipedFiles says that after the deletion of all files of a guest, the last archive with them stays, doctor fails, and
+	// a restore of their folder brings them back.
 	WipedFiles Promise = "wiped-files"
 	// Quorum says that no command costs etcd its quorum.
 	Quorum Promise = "quorum"

@@ -59,6 +59,16 @@ func (o *Oracle) archivesWithWipedFiles(g *guest) []*Archive {
 	return slices.DeleteFunc(o.liveArchives(g), func(a *Archive) bool { return !g.wipe.isOn(a.disk) })
 }
 
+// CanUndoWipe reports whether an archive has the files of a wipe, and a later one has shown that they are gone.
+func (o *Oracle) CanUndoWipe(name string) bool { return o.showsWipe(o.guests[name]) }
+
+// FinishFolderRestore judges a guest's disk after the user has asked for the missing files of its folder.
+func (o *Oracle) FinishFolderRestore(name string) {
+	if o.CanUndoWipe(name) {
+		o.reportf(WipedFiles, "the files of %s are in an archive, and do not come back", name)
+	}
+}
+
 // showsWipe reports whether a backup has shown for a while that the files are gone, and an earlier one has them.
 func (o *Oracle) showsWipe(g *guest) bool {
 	return len(o.archivesWithWipedFiles(g)) > 0 && slices.ContainsFunc(o.liveArchives(g), func(a *Archive) bool {
