@@ -40,7 +40,8 @@ func backupGivesWayToARepair(l *lab) {
 
 // The first attempt fails with its host agent, so the second one meets the fence of the repair.
 func restoreOfAVMFinishesAfterARepair(l *lab) {
-	l.mustSay(l.hlctl("backup", "create", "web"), 0)
+	l.mustSay(l.hlctl("backup", "create", "web"), 0, "To go back to this backup of web: hlctl volumes restore web:/srv --from vzdump-qemu-")
+	l.mustSay(l.hlctl("volumes", "ls", "web:/srv"), 0, "manual of backup create")
 	vmid := l.confOf("web").vmid
 	l.qm("pve1", "stop", vmid)
 	l.qm("pve1", "destroy", vmid)
