@@ -53,6 +53,8 @@ func TestFirstFixOfStatusIsNeverRefused(t *testing.T) {
 				u.clearExternalFaults()
 			case first.Kind == problem.NotK3sNode && u.failsInRuinedGuest(u.Plan()):
 				return
+			case first.Kind == problem.VolumeUnclaimed && first.Fix.Command == "": // only a person knows what the files are for
+				return
 			case u.applyFix(first.Fix), first.Fix.Command == remediation.Plan && u.followPlan():
 			case !mended:
 				mended = true

@@ -116,7 +116,7 @@ func (w *World) GuestsInJobs(h *Host) (names []string) {
 func (w *World) GuestsAround(h *Host) (names []string) {
 	for _, member := range w.sharingJobs(h) {
 		for _, vm := range member.VMs {
-			if g := w.Spec.Guests[vm.Guest]; g != nil && g.Backup && w.Spec.BackupStorage() != "" {
+			if g := w.Spec.Guests[vm.Guest]; g != nil && g.IsBackedUp() && w.Spec.BackupStorage() != "" {
 				names = append(names, g.Name)
 			}
 		}
