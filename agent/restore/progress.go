@@ -7,6 +7,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/homeiac/homelab/agent/step"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
@@ -19,11 +20,7 @@ func reportFullRead(e step.Emit) func(done, total int64) {
 	return func(done, total int64) {
 		sometimes.Do(func() {
 			text := fmt.Sprintf("reading the archive: %s of %s", human.Size(done), human.Size(total))
-			if took := time.Since(began); took >= progressInterval && done > 0 {
-				left := time.Duration(float64(took) * float64(total-done) / float64(done))
-				text += ", about " + human.Span(left) + " left"
-			}
-			e.Progress("reading", text)
+			e(action.CopyProgress("reading", text, float64(done)/float64(max(total, 1)), time.Since(began)))
 		})
 	}
 }

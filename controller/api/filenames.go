@@ -33,6 +33,7 @@ func hideFileNames(ctx context.Context, e *homelabv1.Event, ofFiles bool) *homel
 	visible := &homelabv1.Event{
 		Time: e.GetTime(), Run: e.GetRun(), Kind: e.GetKind(), Step: e.GetStep(), Guest: e.GetGuest(), Host: e.GetHost(), Phase: e.GetPhase(),
 		Took: e.GetTook(), Limit: e.GetLimit(), Note: e.GetNote(), Expected: e.GetExpected(), Steps: e.GetSteps(), Text: e.GetPhase(),
+		Percent: e.GetPercent(),
 	}
 	if e.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED || e.GetKind() == homelabv1.EventKind_EVENT_KIND_NOTE {
 		visible.Text = onlyForAdmins

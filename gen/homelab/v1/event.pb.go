@@ -243,7 +243,9 @@ type Event struct {
 	Steps int32 `protobuf:"varint,620,opt,name=steps,proto3" json:"steps,omitempty"`
 	// What explains a failure. A driver sets it with a failed call, and an agent with EVENT_KIND_STEP_FAILED. A controller
 	// sends it only in FollowRun, and only to admins.
-	Evidence      []*Evidence `protobuf:"bytes,930,rep,name=evidence,proto3" json:"evidence,omitempty"`
+	Evidence []*Evidence `protobuf:"bytes,930,rep,name=evidence,proto3" json:"evidence,omitempty"`
+	// How much of its bytes a step has copied, from 1 to 100; for EVENT_KIND_STEP_PROGRESS. 0 if that is unknown.
+	Percent       int32 `protobuf:"varint,1330,opt,name=percent,proto3" json:"percent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +404,13 @@ func (x *Event) GetEvidence() []*Evidence {
 		return x.Evidence
 	}
 	return nil
+}
+
+func (x *Event) GetPercent() int32 {
+	if x != nil {
+		return x.Percent
+	}
+	return 0
 }
 
 // Summary counts the results of a run.
@@ -643,7 +652,7 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\x04exit\x18\x03 \x01(\x05R\x04exit\x12-\n" +
 	"\x04took\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x04took\x12\x1a\n" +
 	"\bmutating\x18\x05 \x01(\bR\bmutating\x12\x14\n" +
-	"\x05error\x18\x06 \x01(\tR\x05error\"\xe7\x04\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"\x82\x05\n" +
 	"\x05Event\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\x03R\x03run\x12)\n" +
@@ -665,7 +674,9 @@ const file_homelab_v1_event_proto_rawDesc = "" +
 	"\bexpected\x18\x0f \x01(\v2\x19.google.protobuf.DurationR\bexpected\x12.\n" +
 	"\bways_out\x18\xe8\x02 \x03(\v2\x12.homelab.v1.WayOutR\awaysOut\x12\x15\n" +
 	"\x05steps\x18\xec\x04 \x01(\x05R\x05steps\x121\n" +
-	"\bevidence\x18\xa2\a \x03(\v2\x14.homelab.v1.EvidenceR\bevidence\"\x87\x04\n" +
+	"\bevidence\x18\xa2\a \x03(\v2\x14.homelab.v1.EvidenceR\bevidence\x12\x19\n" +
+	"\apercent\x18\xb2\n" +
+	" \x01(\x05R\apercent\"\x87\x04\n" +
 	"\aSummary\x12\x12\n" +
 	"\x04done\x18\x01 \x01(\x05R\x04done\x12\x16\n" +
 	"\x06failed\x18\x02 \x01(\x05R\x06failed\x12\x18\n" +

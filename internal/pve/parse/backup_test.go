@@ -46,7 +46,8 @@ func TestHostAccessNamesWhatReachesBeyondTheVM(t *testing.T) {
 }
 
 func TestRestoreProgress(t *testing.T) {
-	percent, _ := parse.RestoreProgress("progress 45% (read 1932787712 bytes, duration 9 sec)")
+	bytes, percent, _ := parse.RestoreProgress("progress 45% (read 1932787712 bytes, duration 9 sec)")
+	expect.Equal(t, "bytes", bytes, 1932787712)
 	expect.Equal(t, "percent", percent, 45)
 }
 

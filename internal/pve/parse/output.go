@@ -30,16 +30,17 @@ func Progress(line string) (done, whole string, percent float64, ok bool) {
 	return m[1], m[2], p, true
 }
 
-var restoreProgressLine = regexp.MustCompile(`^progress (\d+)% \(read `)
+var restoreProgressLine = regexp.MustCompile(`^progress (\d+)% \(read (\d+) bytes`)
 
 // RestoreProgress parses a progress line of a restore: "progress 45% (read 1932787712 bytes, duration 9 sec)".
-func RestoreProgress(line string) (percent int, ok bool) {
+func RestoreProgress(line string) (bytes int64, percent int, ok bool) {
 	m := restoreProgressLine.FindStringSubmatch(line)
 	if m == nil {
-		return 0, false
+		return 0, 0, false
 	}
 	percent, _ = strconv.Atoi(m[1])
-	return percent, true
+	bytes, _ = strconv.ParseInt(m[2], 10, 64)
+	return bytes, percent, true
 }
 
 // noiseLines matches output lines that do not explain a failure.

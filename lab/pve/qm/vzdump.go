@@ -344,6 +344,13 @@ func (d *dump) writeArchive(c *conf, total int64) (err error) {
 		d.infof("aborting backup job")
 		return err
 	}
+
+	rate := storage.HumanSize(total / 2)
+	reportHalves := func(halves int64) {
+		d.infof("%3d%% (%s of %s) in %ds, read: %s/s, write: %s/s",
+			50*halves, storage.HumanSize(total*halves/2), storage.HumanSize(total), halves, rate, storage.HumanSize(total/2/usedFraction))
+	}
+	reportHalves(1)
 	if err := d.PauseIfAt("backup writing"); err != nil { // SIGTERM
 		d.infof("aborting backup job")
 		return err
@@ -352,11 +359,7 @@ func (d *dump) writeArchive(c *conf, total int64) (err error) {
 		return err
 	}
 
-	rate := storage.HumanSize(total / 2)
-	for i := range int64(2) {
-		d.infof("%3d%% (%s of %s) in %ds, read: %s/s, write: %s/s",
-			50*(i+1), storage.HumanSize(total*(i+1)/2), storage.HumanSize(total), i+1, rate, storage.HumanSize(total/2/usedFraction))
-	}
+	reportHalves(2)
 	d.infof("transferred %s in 2 seconds (%s/s)", storage.HumanSize(total), rate)
 
 	text, err := os.ReadFile(filepath.Join(disk.Tree(file), backupConf))

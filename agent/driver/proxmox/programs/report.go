@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/parse"
+	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/text/redact"
 )
 
@@ -70,18 +71,18 @@ func Progress(phase, text string, limit time.Duration) *homelabv1.Event {
 	return e
 }
 
-// lastProgress returns the latest progress of a disk copy from an output file, or "".
-func lastProgress(path string) string {
+// lastProgress returns the latest progress of a disk copy from an output file. The text is empty if there is none.
+func lastProgress(path string) (text string, percent float64) {
 	lines := strings.Split(strings.TrimRight(readEnd(path, 4096), "\n"), "\n")
 	for _, line := range slices.Backward(lines) {
 		if done, whole, percent, ok := parse.Progress(line); ok {
-			return fmt.Sprintf("copied %s of %s (%.0f%%)", done, whole, percent)
+			return fmt.Sprintf("copied %s of %s (%.0f%%)", done, whole, percent), percent
 		}
-		if percent, ok := parse.RestoreProgress(line); ok {
-			return fmt.Sprintf("restored %d%% of the backup", percent)
+		if bytes, percent, ok := parse.RestoreProgress(line); ok {
+			return fmt.Sprintf("restored %s (%d%%)", human.Size(bytes), percent), float64(percent)
 		}
 	}
-	return ""
+	return "", 0
 }
 
 // readEnd returns at most the last limit bytes of an output file.

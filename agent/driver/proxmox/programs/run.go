@@ -27,6 +27,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/proxmox/files"
 	"github.com/homeiac/homelab/agent/driver/proxmox/forkserver"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/sys/stall"
@@ -168,10 +169,10 @@ func (r *Runner) Run(ctx context.Context, call args.Call, stdin []byte, report f
 			reportCall(call, Output{Exit: -1, took: time.Since(began)}, err, report)
 			return Output{}, err
 		case <-tail.C:
-			if text := lastProgress(p.stdout); text != "" && text != toldText && time.Since(told) >= progressInterval {
+			if text, percent := lastProgress(p.stdout); text != "" && text != toldText && time.Since(told) >= progressInterval {
 				told = time.Now()
 				toldText = text
-				report(Progress(phaseOf(call), text, 0))
+				report(action.CopyProgress(phaseOf(call), text, percent/100, time.Since(began)))
 			}
 		}
 	}
