@@ -22,7 +22,7 @@ func lastGoodBackupIsKept(l *lab, messages func() []string) {
 	failed := l.hlctl("volumes", "test", "k3s-1", "--yes")
 	l.mustSay(failed, 3, "empty, but had 1 file")
 
-	goBack := regexp.MustCompile(`hlctl (volumes restore \S+ --from \S+)`).FindStringSubmatch(inOneLine(failed.stdout))
+	goBack := regexp.MustCompile(`hlctl (volumes restore \S+ --from [^\s;,]+)`).FindStringSubmatch(inOneLine(failed.stdout))
 	if goBack == nil {
 		l.t.Fatalf("no command goes back\n%s", failed)
 	}

@@ -27,8 +27,7 @@ func warnOfFailedVolumes(p *planner, g *assess.Guest) {
 	for _, t := range p.TestsOf(g) {
 		hasFailed := t.GetOutcome() == homelabv1.TestOutcome_TEST_OUTCOME_FAILED && !t.GetArchiveDamaged()
 		if hasFailed && g.Archive.GetAt().AsTime().After(t.GetGood().GetAt().AsTime()) {
-			goBack, _ := words.FailedTestFixes(t, p.Now)
-			p.note(g, blocker.Warning(t.GetName()+" has failed its last test: "+t.GetReason()).With(goBack))
+			p.note(g, blocker.Warning(t.GetName()+" has failed its last test: "+t.GetReason()).With(words.LastGoodFix(t, p.Now)))
 		}
 	}
 }

@@ -61,7 +61,7 @@ func explainMissingBackup(v *homelabv1.VolumeStatus, storage string) (string, re
 	case v.GetLost() || words.IsSetAside(v):
 		return words.Whereabouts(v), hlctlFix("to see each volume", "volumes")
 	case v.GetSelection() == homelabv1.BackupSelection_BACKUP_SELECTION_SELECTED:
-		return cmp.Or(reason, "selected by a backup job, but in no backup yet"), awaitJobFix
+		return cmp.Or(reason, "selected by a backup job, but in no backup yet"), awaitJobFix(storage, v.GetGuest())
 	case v.GetSelection() != homelabv1.BackupSelection_BACKUP_SELECTION_NOT_SELECTED:
 		return cmp.Or(reason, "in no backup, and the backup jobs of its host are unknown"), checkAgain
 	case storage != "":
@@ -72,7 +72,13 @@ func explainMissingBackup(v *homelabv1.VolumeStatus, storage string) (string, re
 	return "selected by no backup job", backUpGuestsFix
 }
 
-var awaitJobFix = remediation.Manual("wait for the job, or run it now in Proxmox, under Datacenter > Backup")
+// awaitJobFix returns how some guests get their next backup. storage is the Spec's backups.storage, without which the job is the owner's.
+func awaitJobFix(storage string, guests ...string) remediation.Fix {
+	if storage == "" {
+		return remediation.Manual("wait for the job, or run it now in Proxmox, under Datacenter > Backup")
+	}
+	return remediation.CreateBackup.To("wait for the job, or to back up now", guests...)
+}
 
 // IsOnlyOnItsHost reports whether a volume has backups, and all of them would be lost with its host.
 func IsOnlyOnItsHost(v *homelabv1.VolumeStatus) bool {

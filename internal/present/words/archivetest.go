@@ -86,20 +86,25 @@ func TestResult(t *homelabv1.VolumeTest) string {
 	return text
 }
 
-// FailedTestFixes returns the fixes after a failed test: the command that goes back to the held backup, if there is one, and the
-// command that accepts the new state.
+// FailedTestFixes returns the fixes after a failed test: the way back, which ends with a backup and its test, and the command that
+// accepts the new state.
 func FailedTestFixes(t *homelabv1.VolumeTest, now time.Time) (goBack, accept remediation.Fix) {
 	if t.GetArchiveDamaged() {
 		return remediation.CreateBackup.To("check the backup storage; to replace the archive", t.GetGuest()), remediation.TestVolumes.To("then", t.GetGuest())
 	}
 
-	accept = remediation.TestVolumes.To("if the new state is right", "--accept", t.GetName())
+	goBack = LastGoodFix(t, now).Then(remediation.CreateBackup, t.GetGuest()).Then(remediation.TestVolumes, t.GetGuest())
+	return goBack, remediation.TestVolumes.To("if the new state is right", "--accept", t.GetName())
+}
+
+// LastGoodFix returns the command that takes a volume back to the held backup, or else lists its backups.
+func LastGoodFix(t *homelabv1.VolumeTest, now time.Time) remediation.Fix {
 	if t.GetGood() == nil {
-		return remediation.ListBackups.To("no backup has passed; to see the earlier ones", t.GetName()), accept
+		return remediation.ListBackups.To("no backup has passed; to see the earlier ones", t.GetName())
 	}
 
 	purpose := "the backup of " + BackupTime(t.GetGood().GetAt().AsTime(), now) + " has passed, and is held; to go back"
-	return remediation.RestoreFiles.To(purpose, t.GetName(), "--from", path.Base(t.GetGood().GetVolid())), accept
+	return remediation.RestoreFiles.To(purpose, t.GetName(), "--from", path.Base(t.GetGood().GetVolid()))
 }
 
 // TestGroup is one result, with the volumes that have it.
