@@ -102,7 +102,7 @@ func (s *site) handleApply(w http.ResponseWriter, r *http.Request) {
 	case run == 0:
 		http.Redirect(w, r, "/runs", http.StatusSeeOther)
 	default:
-		s.started.add(id, startedRun{run, req.GetStopId()})
+		s.started.add(id, startedRun{run, req.GetStopId(), a.planPage()})
 		http.Redirect(w, r, fmt.Sprint("/runs/", run), http.StatusSeeOther)
 	}
 }
@@ -147,7 +147,7 @@ func (s *site) stopRun(w http.ResponseWriter, r *http.Request) {
 
 	var run int64
 	_, err := fmt.Sscan(r.PathValue("run"), &run)
-	if id := cmp.Or(r.PostForm.Get("goal"), s.started.stopIDOf(run)); err == nil && id != "" {
+	if id := cmp.Or(r.PostForm.Get("goal"), s.started.find(run).stopID); err == nil && id != "" {
 		err = s.stopGoal(r.Context(), id, run)
 	} else {
 		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %s was not started here, or has ended.", r.PathValue("run"))
@@ -166,14 +166,6 @@ func (s *site) stopGoal(ctx context.Context, id string, run int64) error {
 		err = errdefs.Errorf(errdefs.ErrNotFound, "Run %d has ended, or is running on another controller. To stop runs on all controllers, pause changes.", run)
 	}
 	return err
-}
-
-func (s *site) handlePause(w http.ResponseWriter, r *http.Request) {
-	if !s.parseAdminForm(w, r) {
-		return
-	}
-	_, err := s.Client.Pause(r.Context(), &controllerv1.PauseRequest{Reason: r.PostForm.Get("reason")})
-	s.showResult(w, r, err, "/")
 }
 
 // handleResume ends a pause, allows another repair, or dismisses a problem.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/internal/present/phases"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -57,7 +58,30 @@ func (r *report) buttonFor(p problem.Problem, fix remediation.Fix) *button {
 	if !ok {
 		return nil
 	}
-	return &button{Text: labelOf(fix, a.text()), Href: "/plan?" + a.query().Encode()}
+	return &button{Text: labelOf(fix, a.text()), Href: a.planPage()}
+}
+
+// failedGoals returns the run in which the goal of each Spec has failed, or 0.
+func (r *report) failedGoals() (runs []int64) {
+	for _, s := range problem.Specs(r.StatusResponse) {
+		runs = append(runs, s.GetSpecState().GetFailedGoal().GetRun())
+	}
+	return runs
+}
+
+// planOfFailedGoal returns the page that plans what a failed request has left, or "".
+func (r *report) planOfFailedGoal(request phases.Phases) string {
+	for _, s := range problem.Specs(r.StatusResponse) {
+		goal := s.GetSpecState().GetFailedGoal()
+		fixes := remediation.FromProtos(goal.GetWaysOut())
+		if len(fixes) == 0 || !request.Has(goal.GetRun()) {
+			continue
+		}
+		if a, ok := selectionOf(fixes[0].ForSpec(problem.NameAmongSeveral(s))); ok {
+			return a.planPage()
+		}
+	}
+	return ""
 }
 
 // backupJobButton leads to Proxmox, because the job and its storage can only be repaired there.

@@ -83,10 +83,10 @@ func (f filter) matches(r *report, g *controllerv1.GuestStatus) bool {
 
 // hostCards groups the guests by host, and counts them in the filter. During a search, it omits hosts without a
 // match.
-func hostCards(r *report, run *runLog, f *filter) []hostCard {
+func hostCards(r *report, open requestLogs, f *filter) []hostCard {
 	searching := f.isSearching()
 	guests := r.allGuests()
-	working := runningStepsByGuest(run)
+	working := runningStepsByGuest(open)
 	f.All = len(guests)
 
 	on := map[string][]guestRow{}
@@ -164,14 +164,14 @@ func guestDetail(g *controllerv1.GuestStatus) string {
 }
 
 // runningStepsByGuest returns the running steps, by guest.
-func runningStepsByGuest(run *runLog) map[string]*runStep {
+func runningStepsByGuest(open requestLogs) map[string]*runStep {
 	working := map[string]*runStep{}
-	if run == nil {
-		return working
-	}
-	for i, s := range run.steps {
-		if s.state == stateRunning && s.guest != "" {
-			working[s.guest] = &run.steps[i]
+	for _, logs := range open {
+		steps := logs.last().steps
+		for i, s := range steps {
+			if s.state == stateRunning && s.guest != "" {
+				working[s.guest] = &steps[i]
+			}
 		}
 	}
 	return working

@@ -9,6 +9,7 @@ import (
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 const (
@@ -28,7 +29,7 @@ type homeView struct {
 	Quorums          []*quorum
 	// Plans has the button that plans each Spec.
 	Plans  []link
-	Run    *runBar
+	Runs   []runBar
 	Panels []panel
 	Hosts  []hostCard
 	// IsSmall is true for one host with so few guests that they need no search. The panels then stand beside the host.
@@ -37,22 +38,20 @@ type homeView struct {
 	Paused  bool
 }
 
-// runBar shows the progress of the current run.
+// runBar shows the progress of an open request.
 type runBar struct {
-	Run             int64
-	Href, By, Text  string
-	What            string
-	Over, Total, Of int
-	Took            string
+	runRow
+	Text    string
+	Percent int
 }
 
 func (s *site) buildHomeView(r *http.Request, fleet *report) (any, error) {
 	now, _ := s.watch.current()
 	q := r.URL.Query()
-	return newHome(fleet, now.run, filter{Query: strings.TrimSpace(q.Get("q")), State: q.Get("state"), Host: q.Get("host")}, s.Admin, s.Now()), nil
+	return newHome(fleet, now.requests, filter{Query: strings.TrimSpace(q.Get("q")), State: q.Get("state"), Host: q.Get("host")}, s.Admin, s.Now()), nil
 }
 
-func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeView {
+func newHome(r *report, requests requestLogs, f filter, admin bool, now time.Time) *homeView {
 	v := &homeView{Paused: r.GetPaused() != ""}
 	for _, one := range r.specs() {
 		if q := newQuorum(one); q != nil && (len(q.Voters) > 1 || q.Spare == "") { // one server has no quorum to watch
@@ -61,12 +60,11 @@ func newHome(r *report, run *runLog, f filter, admin bool, now time.Time) *homeV
 		v.Plans = append(v.Plans, link{Text: strings.TrimSpace("Plan " + one.specName()), Href: withSpecParam("/plan?do=apply", one.specName())})
 	}
 
-	if run != nil && run.record.GetState() == stateRunning && !r.stale {
-		v.Run = newRunBar(run, now)
-	} else {
-		run = nil
+	open := xslices.Filter(requests, func(logs phaseLogs) bool { return logs.isOpen(now) && !r.stale })
+	for _, logs := range open {
+		v.Runs = append(v.Runs, newRunBar(logs, now))
 	}
-	v.Hosts = hostCards(r, run, &f)
+	v.Hosts = hostCards(r, open, &f)
 	v.Filter = f
 	v.IsSmall = len(r.GetHosts()) == 1 && f.All <= maxPanelRows && !f.isSearching()
 	if r.stale {
@@ -124,16 +122,20 @@ func countIf[T any](list []T, is func(T) bool) int {
 	return n
 }
 
-func newRunBar(run *runLog, now time.Time) *runBar {
-	b := &runBar{
-		Run: run.record.GetRun(), By: run.record.GetBy(), Href: fmt.Sprint("/runs/", run.record.GetRun()), Over: run.countDone(), Total: run.countPlanned(),
-	}
-	b.Took = formatDuration(now.Sub(timeOf(run.record.GetStarted())).Truncate(time.Second))
-	b.What = run.record.GetWhat()
-	b.Of = max(b.Total, 1)
-	b.Text = fmt.Sprintf("%d of %s done", b.Over, countWithNoun(b.Total, "step"))
-	if run.waits != "" {
-		b.Text = run.waits
+func newRunBar(logs phaseLogs, now time.Time) runBar {
+	log := logs.last()
+	b := runBar{runRow: newRunRow(logs.records(), now), Percent: log.percentDone()}
+	b.Took = formatDuration(now.Sub(timeOf(logs[0].record.GetStarted())).Truncate(time.Second))
+
+	switch copying := log.findCopyingStep(); {
+	case log.record.GetState() != stateRunning:
+		b.Text = "waiting to continue"
+	case log.waits != "":
+		b.Text = log.waits
+	case copying != nil:
+		b.Text = copying.about + ": " + copying.text
+	default:
+		b.Text = fmt.Sprintf("%d of %s done", log.countDone(), countWithNoun(log.countPlanned(), "step"))
 	}
 	return b
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -59,10 +60,17 @@ func (logs phaseLogs) records() phases.Phases {
 	return records
 }
 
+func (logs phaseLogs) last() *runLog { return logs[len(logs)-1] }
+
+// isOpen reports whether the request runs, or waits for its next phase.
+func (logs phaseLogs) isOpen(now time.Time) bool {
+	return len(logs) > 0 && logs.records().State(now) == stateRunning
+}
+
 // rebootingHost returns the host whose planned reboot the request is waiting for, or "". A later phase begins its plan only when
 // that host is back.
 func (logs phaseLogs) rebootingHost(now time.Time) string {
-	if len(logs) == 0 || logs.records().State(now) != stateRunning {
+	if !logs.isOpen(now) {
 		return ""
 	}
 	for _, log := range slices.Backward(logs) {
@@ -74,4 +82,34 @@ func (logs phaseLogs) rebootingHost(now time.Time) string {
 		}
 	}
 	return ""
+}
+
+// requestLogs are the logs of several requests, newest first.
+type requestLogs []phaseLogs
+
+// find returns the request that has a run, or nil.
+func (all requestLogs) find(run int64) phaseLogs {
+	if i := slices.IndexFunc(all, func(logs phaseLogs) bool { return logs.records().Has(run) }); i >= 0 {
+		return all[i]
+	}
+	return nil
+}
+
+// with returns a copy in which a request has these logs, unless it is known to have a later phase.
+func (all requestLogs) with(logs phaseLogs) requestLogs {
+	if len(all.find(logs.last().record.GetRun())) > len(logs) {
+		return all
+	}
+
+	others := slices.DeleteFunc(slices.Clone(all), func(other phaseLogs) bool { return logs.records().Has(other.last().record.GetRun()) })
+	all = append(others, logs)
+	slices.SortFunc(all, func(a, b phaseLogs) int { return cmp.Compare(b[0].record.GetRun(), a[0].record.GetRun()) })
+	return all
+}
+
+func (all requestLogs) rebootingHost(now time.Time) (host string) {
+	for _, logs := range all {
+		host = cmp.Or(host, logs.rebootingHost(now))
+	}
+	return host
 }

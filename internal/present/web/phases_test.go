@@ -78,7 +78,7 @@ func TestPlannedRebootExplainsAnUnreachableController(t *testing.T) {
 		"the update has failed":  {phaseLogs{reboot, {record: &controllerv1.RunRecord{State: stateFailed}}}, 0, unexplained},
 		"another step is active": {phaseLogs{logWithOpenStep("stop/pve1/k3s-1", running)}, 0, unexplained},
 	} {
-		now := snapshot{fleet: newReport(fleetOf(1, 1), nil), err: errors.New("connection refused"), phases: c.phases}
+		now := snapshot{fleet: newReport(fleetOf(1, 1), nil), err: errors.New("connection refused"), requests: requestLogs{c.phases}}
 		expect.Equal(t, name, now.report(noon.Add(c.after)).problems.Headline().Text, c.want)
 	}
 }

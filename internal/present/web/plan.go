@@ -63,8 +63,8 @@ func newPlanView(a selection, offer proposal, now time.Time) *planView {
 	}
 	v.Destroys = countIf(slices.Concat(p.GetSteps(), p.GetNext().GetPreview().GetSteps()), action.Destroys)
 
-	if p.GetSpec() != "" && a.target != ofHost {
-		v.Name += " (" + p.GetSpec() + ")"
+	if scope := a.scope(p.GetSpec()); scope != "" {
+		v.Name += " (" + scope + ")"
 	}
 	if c := p.GetSpecChange(); c.GetReplaces() != "" && c.GetRenames() == "" {
 		v.NewSpec = c.GetName()

@@ -52,7 +52,7 @@ type pageSummary struct {
 func (s *site) newPageSummary(fleet *report, at time.Time) pageSummary {
 	sum := pageSummary{summary: newSummary(fleet, at)}
 	now, _ := s.watch.current()
-	if host := now.phases.rebootingHost(at); host != "" {
+	if host := now.requests.rebootingHost(at); host != "" {
 		sum.Reboot = rebootHeadline(host)
 	}
 	return sum

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -83,19 +84,20 @@ type runView struct {
 	Reboots string // the host that is rebooting; empty for none
 	Stop    bool   // whether this page can stop the run
 	Goal    string // the id of the run's goal; empty for none
+	Again   string // the page that plans the rest after a failure; empty if the dashboard has none
 }
 
 // phaseView is one run. Title is empty if it is the only phase.
 type phaseView struct {
-	Run             int64
-	Title           string
-	State           state
-	Running         bool
-	Over, Total, Of int
-	Waits, Slowest  string
-	Failure         string // why the run has failed before it had a plan
-	Groups          []stepGroup
-	Notes           []runNote
+	Run                  int64
+	Title                string
+	State                state
+	Running              bool
+	Over, Total, Percent int
+	Waits, Slowest       string
+	Failure              string // why the run has failed before it had a plan
+	Groups               []stepGroup
+	Notes                []runNote
 }
 
 func (v *runView) title() string { return fmt.Sprint("Run ", v.Run) }
@@ -123,12 +125,13 @@ func (s *site) buildRunView(r *http.Request, fleet *report) (any, error) {
 	}
 
 	known, _ := s.watch.current()
-	logs := known.phases
-	if !known.isFollowing || !logs.records().Has(n) {
+	followed := known.requests.find(n)
+	logs := followed
+	if !known.isFollowing || followed == nil {
 		logs, err = readPhases(r.Context(), s.Client, n, nil)
 	}
-	if err != nil && fleet.stale && known.phases.records().Has(n) {
-		logs, err = known.phases, nil
+	if err != nil && fleet.stale && followed != nil {
+		logs, err = followed, nil
 	}
 	if err != nil {
 		return nil, err
@@ -139,8 +142,11 @@ func (s *site) buildRunView(r *http.Request, fleet *report) (any, error) {
 		now = known.answered // nobody knows whether the steps have gone on since
 	}
 	v := newRunView(logs, r.URL.Query().Get("step"), now)
-	isOurs := s.started.stopIDOf(v.Run) != ""
-	v.Stop = v.Running && s.Admin && (v.Goal != "" || isOurs)
+	started := s.started.find(v.Run)
+	v.Stop = v.Running && s.Admin && (v.Goal != "" || started.stopID != "")
+	if s.Admin && !v.Running && v.State.Word != stateDone {
+		v.Again = cmp.Or(fleet.planOfFailedGoal(logs.records()), started.plan)
+	}
 	return v, nil
 }
 
@@ -181,9 +187,8 @@ func newPhaseView(log *runLog, st state, open string, now time.Time) phaseView {
 	rec := log.record
 	v := phaseView{
 		Run: rec.GetRun(), State: st, Running: rec.GetState() == stateRunning, Waits: log.waits,
-		Over: log.countDone(), Total: log.countPlanned(), Notes: log.notes,
+		Over: log.countDone(), Total: log.countPlanned(), Percent: log.percentDone(), Notes: log.notes,
 	}
-	v.Of = max(v.Total, 1)
 	if rec.GetState() == stateFailed && !log.hasPlan {
 		v.Failure = log.result
 	}

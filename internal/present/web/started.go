@@ -35,6 +35,8 @@ func (s *site) newConfirmation(ctx context.Context) (confirmation, error) {
 type startedRun struct {
 	number int64
 	stopID string
+	// plan is the page on which it was confirmed.
+	plan string
 }
 
 // startedRuns holds the runs that pages have started.
@@ -62,14 +64,14 @@ func (s *startedRuns) runOf(confirmationID string) int64 {
 	return s.byConfirmation[confirmationID].number
 }
 
-// stopIDOf returns the id of a run, or "" if no page has started that run.
-func (s *startedRuns) stopIDOf(run int64) string {
+// find returns the zero value if no page has started a run.
+func (s *startedRuns) find(run int64) startedRun {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, started := range s.byConfirmation {
 		if started.number == run {
-			return started.stopID
+			return started
 		}
 	}
-	return ""
+	return startedRun{}
 }

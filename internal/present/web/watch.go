@@ -9,8 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -41,10 +39,9 @@ type snapshot struct {
 	// answered is the time of that answer, without a monotonic reading, because that clock stands still while a laptop
 	// sleeps. It is zero before the first answer.
 	answered time.Time
-	err      error   // why the latest Status call failed
-	run      *runLog // the latest run that was followed; nil for none
-	// phases are the logs of that run and its earlier phases. They are current only while isFollowing is set.
-	phases      phaseLogs
+	err      error // why the latest Status call failed
+	// requests are current only while isFollowing is set.
+	requests    requestLogs
 	isFollowing bool
 	seq         int // rises with each change
 }
@@ -59,7 +56,7 @@ func (n snapshot) report(at time.Time) *report {
 		reason = errorText(n.err)
 	}
 	problems := problem.OfUnreachableController(reason, n.answered)
-	if host := n.phases.rebootingHost(at); host != "" {
+	if host := n.requests.rebootingHost(at); host != "" {
 		problems[0].Title = rebootHeadline(host)
 	}
 	r := newReport(n.fleet.StatusResponse, problems)
@@ -72,24 +69,23 @@ func rebootHeadline(host string) string { return host + " is rebooting" }
 func (n snapshot) version() string { return fmt.Sprint(n.seq) }
 
 // runsVersion returns a value that changes when a run starts or ends.
-func (n snapshot) runsVersion() string {
-	if n.run == nil {
-		return ""
+func (n snapshot) runsVersion() (version string) {
+	for _, logs := range n.requests {
+		r := logs.last().record
+		version += fmt.Sprintln(r.GetRun(), r.GetState(), r.GetGoalContinues())
 	}
-	return fmt.Sprint(n.run.record.GetRun(), n.run.record.GetState(), n.run.record.GetGoalContinues())
+	return version
 }
 
-// runVersion returns a value that changes with each event of a run or its other phases, and each second while they last.
+// runVersion returns a value that changes with each event of a run or its other phases, each second while they last, and with the
+// problems after their end.
 func (n snapshot) runVersion(run string, at time.Time) string {
-	records := n.phases.records()
 	number, _ := strconv.ParseInt(run, 10, 64) // no run has the number 0
-	switch {
-	case !records.Has(number):
-		return n.runsVersion()
-	case records.State(at) != stateRunning:
-		return n.runsVersion() + " ended"
+	logs := n.requests.find(number)
+	if logs.isOpen(at) {
+		return fmt.Sprint(n.runsVersion(), logs.last().events, at)
 	}
-	return fmt.Sprint(n.runsVersion(), n.run.events, at)
+	return fmt.Sprint(n.runsVersion(), n.fleet.failedGoals())
 }
 
 // guestVersion returns a value that changes with the state of a guest, and when one of its steps starts or ends.
@@ -102,8 +98,8 @@ func (n snapshot) guestVersion(name string, at time.Time) string {
 	for _, p := range n.fleet.problemsOfGuest(name) {
 		text += fmt.Sprint(p.ID(), p.Severity, p.Advice(), formatAge(p.Since, at))
 	}
-	if n.run != nil {
-		for _, s := range n.run.steps {
+	for _, logs := range n.requests {
+		for _, s := range logs.last().steps {
 			if s.guest == name {
 				text += s.id + s.state
 			}
@@ -291,83 +287,4 @@ func (w *watcher) watchStatus(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
-}
-
-// watchRuns follows the run that the pages show.
-func (w *watcher) watchRuns(ctx context.Context) {
-	var shown *controllerv1.RunRecord // the latest record that was followed to its end
-	for {
-		run, err := w.chooseRun(ctx)
-		if run != nil && !proto.Equal(run, shown) {
-			if err = w.followWhileChosen(ctx, run.GetRun()); err == nil {
-				shown = run
-			}
-		}
-
-		if err != nil && ctx.Err() == nil {
-			w.log.Debug("runs not followed", "error", err)
-		}
-		if !sleep.For(ctx, runsInterval) {
-			return
-		}
-	}
-}
-
-// chooseRun returns the newest active run, or else the latest run, or nil.
-func (w *watcher) chooseRun(ctx context.Context) (*controllerv1.RunRecord, error) {
-	resp, err := w.client.ListRuns(ctx, &controllerv1.ListRunsRequest{})
-	runs := resp.GetRuns()
-	if len(runs) == 0 {
-		return nil, err
-	}
-	active := slices.IndexFunc(runs, func(r *controllerv1.RunRecord) bool { return r.GetState() == stateRunning })
-	return runs[max(active, 0)], nil
-}
-
-// followWhileChosen is followRun, but fails when a newer run begins during a long step.
-func (w *watcher) followWhileChosen(ctx context.Context, run int64) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	go func() {
-		for sleep.For(ctx, runsInterval) {
-			if chosen, _ := w.chooseRun(ctx); chosen.GetRun() > run {
-				stop()
-			}
-		}
-	}()
-	return w.followRun(ctx, run)
-}
-
-// followRun keeps the logs of a run and its earlier phases up to date until the run ends.
-func (w *watcher) followRun(ctx context.Context, run int64) error {
-	before, _ := w.current()
-	logs, err := readPhases(ctx, w.client, run, before.phases)
-	if err != nil {
-		return err
-	}
-
-	earlier := logs[:len(logs)-1]
-	log := logs[len(earlier)]
-	known := log.events
-	tell := func() {
-		shown := log.clone()
-		w.set(func(now *snapshot) {
-			now.run = shown
-			now.phases = append(slices.Clone(earlier), shown)
-			now.isFollowing = w.viewers > 0
-		})
-	}
-	tell()
-	if log.record.GetState() != stateRunning {
-		return nil
-	}
-
-	return forEachEvent(ctx, w.client, log.record.GetRun(), true, func(part *controllerv1.FollowRunResponse) {
-		if part.GetEvent() != nil && known > 0 {
-			known-- // it is in the log already
-			return
-		}
-		log.add(part)
-		tell()
-	})
 }
