@@ -57,7 +57,7 @@ func (rc *recorder) beginRun(ctx context.Context, restoring string) error {
 	if err != nil {
 		return err
 	}
-	if specName != "" {
+	if coversAllSpecs := rc.req.Command != nil && rc.req.Command.Spec == ""; specName != "" && !coversAllSpecs {
 		what += " (" + specName + ")"
 	}
 
