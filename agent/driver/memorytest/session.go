@@ -189,7 +189,7 @@ func (s *session) whyBusy(vmid int32) string {
 	}
 
 	for _, t := range s.host.tasksOf(vmid) {
-		if overruled := s.overrules && t.kind == shutdownTask; !overruled {
+		if overruled := (s.overrules && t.kind == shutdownTask) || (s.starts && t.kind == backupTask); !overruled {
 			return fmt.Sprintf("VM %d: a Proxmox task is running (%s)", vmid, t.kind)
 		}
 	}

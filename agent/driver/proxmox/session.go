@@ -153,7 +153,7 @@ func (s *session) whyBusy(vmid int32) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if overruled := s.overrule && who.Shutdown; who.Text != "" && !overruled {
+	if overruled := (s.overrule && who.Shutdown) || (s.wakes && who.Backup); who.Text != "" && !overruled {
 		return who.Text, nil
 	}
 

@@ -150,8 +150,8 @@ func bootGrace(st *State, g *Guest) (why string, until time.Time) {
 		return "its host has just booted", h.BootGraceEnd(st.Now)
 	case fact.IsYes(h.Obs.GetShuttingDown()):
 		return "its host is shutting down", time.Time{}
-	case len(g.VM.GetTasks()) > 0:
-		return "a task is running: " + g.VM.GetTasks()[0], time.Time{}
+	case len(workingTasks(g.VM)) > 0:
+		return "a task is running: " + workingTasks(g.VM)[0], time.Time{}
 	}
 	return "", time.Time{}
 }

@@ -75,7 +75,7 @@ func updatedHistory(st *State, g *Guest) History {
 
 	var next History
 	for _, s := range now {
-		if s.Signal == SignalUnreachable && (g.VM.GetLock() != "" || len(g.VM.GetTasks()) > 0) {
+		if s.Signal == SignalUnreachable && (g.VM.GetLock() != "" || len(workingTasks(g.VM)) > 0) {
 			continue // a backup freezes the guest, which is not a fault
 		}
 

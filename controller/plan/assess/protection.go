@@ -6,6 +6,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/remediation"
 	"github.com/homeiac/homelab/internal/xslices"
 )
@@ -48,9 +49,16 @@ func checkRunningTask(vm *homelabv1.VirtualMachine, tasks []string) blocker.Reas
 	return blocker.Busy(fmt.Sprintf("VM %d has a task running: %s", vm.GetVmid(), tasks[0]))
 }
 
-// TasksBesidesStart returns the tasks of a VM that do not start it.
+// TasksBesidesStart returns the tasks that work on a VM, and do not start it.
 func TasksBesidesStart(vm *homelabv1.VirtualMachine) []string {
-	return xslices.Without(vm.GetTasks(), func(task string) bool { return strings.Contains(task, ":qmstart:") })
+	return xslices.Without(workingTasks(vm), func(task string) bool { return strings.Contains(task, ":qmstart:") })
+}
+
+// workingTasks leaves out a backup that has not locked the VM. Such a task can wait for another backup on its host for a day.
+func workingTasks(vm *homelabv1.VirtualMachine) []string {
+	return xslices.Without(vm.GetTasks(), func(task string) bool {
+		return vm.GetLock() == "" && strings.Contains(task, ":"+parse.BackupTask+":")
+	})
 }
 
 // CheckRollback is CheckVMChange for the VM that an interrupted creation or destruction has left. That VM's lock is our own.

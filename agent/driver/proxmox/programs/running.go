@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/homeiac/homelab/internal/pve/parse"
 )
 
 // Workers are the programs that currently work on one VMID.
@@ -51,6 +53,8 @@ func (r *Runner) Running() (map[int32]Workers, error) {
 type Worker struct {
 	Text     string
 	Shutdown bool // the program is a shutdown, which a forced stop may overrule
+	// Backup is true for a task that backs up the VM. Until it has locked the VM, it may be waiting for another backup.
+	Backup bool
 }
 
 // Worker returns a program that currently works on the VMID, if there is one.
@@ -59,27 +63,32 @@ func (r *Runner) Worker(vmid int32) (Worker, error) {
 	p := r.working[vmid]
 	r.mu.Unlock()
 	if p != nil {
-		return Worker{fmt.Sprintf("%s (process %d) is running", p.call.Command(), p.pid), isShutdownCall(p.call.Command())}, nil
+		return Worker{Text: fmt.Sprintf("%s (process %d) is running", p.call.Command(), p.pid), Shutdown: isShutdownCall(p.call.Command())}, nil
 	}
 	if rec := r.runningRecords(vmid); len(rec) > 0 {
-		return Worker{fmt.Sprintf("%s (process %d) is running", rec[0].Call, rec[0].PID), isShutdownCall(rec[0].Call)}, nil
+		return Worker{Text: fmt.Sprintf("%s (process %d) is running", rec[0].Call, rec[0].PID), Shutdown: isShutdownCall(rec[0].Call)}, nil
 	}
 
 	tasks, err := r.host.Tasks()
 	if err != nil {
 		return Worker{}, err
 	}
+	var backup Worker
 	for _, t := range tasks {
-		if slices.Contains(t.VMIDs(), vmid) {
-			return Worker{fmt.Sprintf("a Proxmox task is running (%s since %s, process %d)", t.Type, t.Start.UTC().Format(time.TimeOnly), t.PID),
-				t.Type == "qmshutdown"}, nil
+		if !slices.Contains(t.VMIDs(), vmid) {
+			continue
 		}
+		text := fmt.Sprintf("a Proxmox task is running (%s since %s, process %d)", t.Type, t.Start.UTC().Format(time.TimeOnly), t.PID)
+		if t.Type != parse.BackupTask {
+			return Worker{Text: text, Shutdown: t.Type == "qmshutdown"}, nil
+		}
+		backup = Worker{Text: text, Backup: true}
 	}
 
-	if r.host.IsLocked(vmid) {
+	if backup.Text == "" && r.host.IsLocked(vmid) {
 		return Worker{Text: "another program holds its lock file"}, nil
 	}
-	return Worker{}, nil
+	return backup, nil
 }
 
 // Interrupt asks the programs to end that this driver, or its predecessor, has started for a VMID with a command. It does not wait.
