@@ -113,17 +113,28 @@ func (st *State) WithoutYieldingHolds(own PrunableArchives) PrunableArchives {
 	return own
 }
 
-// Surplus returns the archives that none of the retentions keeps.
+// Surplus returns the archives that none of the retentions keeps. An archive that lacks a data disk, as after an interrupted
+// recreation, pushes out none that has all of them.
 func (own PrunableArchives) Surplus(zone *time.Location, retentions ...backupjob.Retention) []*homelabv1.Archive {
-	surplus := slices.Clone(own.Counted)
+	disks := own.Guest.Disks()
+	slots := xslices.Without(disks.Wanted(), func(slot string) bool { return slices.Contains(disks.Excluded(), slot) })
+	complete := xslices.Filter(own.Counted, func(a *homelabv1.Archive) bool {
+		return !slices.ContainsFunc(slots, func(slot string) bool { return !(&GuestArchive{Archive: a}).HasDisk(slot) })
+	})
+
+	kept := map[*homelabv1.Archive]bool{}
 	for _, r := range retentions {
-		unkept := map[*homelabv1.Archive]bool{}
-		for _, a := range r.Surplus(own.Counted, zone) {
-			unkept[a] = true
+		for _, archives := range [][]*homelabv1.Archive{own.Counted, complete} {
+			unkept := map[*homelabv1.Archive]bool{}
+			for _, a := range r.Surplus(archives, zone) {
+				unkept[a] = true
+			}
+			for _, a := range archives {
+				kept[a] = kept[a] || !unkept[a]
+			}
 		}
-		surplus = slices.DeleteFunc(surplus, func(a *homelabv1.Archive) bool { return !unkept[a] })
 	}
-	return surplus
+	return xslices.Without(own.Counted, func(a *homelabv1.Archive) bool { return kept[a] })
 }
 
 // IsTagCopied reports whether a person's job writes archives of the guest to the same storage, and with the tag of homelab's job.
