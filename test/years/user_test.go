@@ -276,7 +276,13 @@ func (w *world) followFixes(output string) {
 	}
 
 	for _, edit := range setsHost.FindAllStringSubmatch(output, -1) {
-		w.withLock(func() { w.findEntry(edit[1]).host = edit[2] })
+		w.withLock(func() {
+			if w.findHost(edit[2]).isRemoved { // the records of that removal are lost
+				w.destroyOldVMs()
+			} else {
+				w.findEntry(edit[1]).host = edit[2]
+			}
+		})
 	}
 
 	var typed []string

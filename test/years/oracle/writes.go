@@ -84,6 +84,9 @@ func (o *Oracle) Start(name string, disk *Write) {
 
 	if g.isLost {
 		g.since = time.Now()
+		for _, a := range o.archives { // a disk that was given up with its host may have run on, and is the guest's again
+			a.isLive = a.isLive || (a.guest == name && a.disk != nil && disk.Includes(a.disk) && a.disk.Includes(g.required()))
+		}
 	}
 	g.setLatest(disk)
 	g.isLost = false
