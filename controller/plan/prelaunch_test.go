@@ -12,6 +12,9 @@ func TestStoppedVMIsStartedDuringItsBackup(t *testing.T) {
 			s.vmOf("crashed").Lock = parse.BackupLock
 			s.vmOf("crashed").QemuStatus = parse.Prelaunch
 		}),
+		"its job waits for another backup": allows(func(s *story) {
+			s.vmOf("crashed").Tasks = []string{"UPID:pve1:00000011:00000011:6B3C4EA0:vzdump:200:root@pam:"}
+		}),
 		"the VM has only the lock": blocks("", func(s *story) { s.vmOf("crashed").Lock = parse.BackupLock }),
 	})
 }

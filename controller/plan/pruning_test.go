@@ -165,6 +165,22 @@ func TestPruningKeepsTheNewestArchiveOfALostVM(t *testing.T) {
 	expect.None(t, "counted archives", st.BackupJobs(assess.Outlook{})[0].OwnArchives(st)[1].Counted)
 }
 
+func TestArchivesWithoutADataDiskPushOutNoneThatHasIt(t *testing.T) {
+	w := newPruningWorld(t)
+	var archives []*homelabv1.Archive
+	for age := range time.Duration(6) {
+		archives = append(archives, w.addNoted(age*day, jobNotes))
+		archives[age].Disks = map[string]string{"scsi0": "local"}
+		if age >= 3 {
+			archives[age].Disks["scsi1"] = "local"
+		}
+	}
+
+	deleted, _ := w.prune()
+
+	expect.DeepEqual(t, "deleted archives", deleted, []string{archives[2].GetVolid(), archives[5].GetVolid()})
+}
+
 func TestManualArchivesAreReleasedByRankAndAge(t *testing.T) {
 	w := newPruningWorld(t)
 	w.addNoted(0, jobNotes)

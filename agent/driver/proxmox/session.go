@@ -30,7 +30,8 @@ type session struct {
 	from *homelabv1.Identity
 	// overrule is true if the call does not wait for a shutdown in progress.
 	overrule bool
-	// wakes is true if the call waits neither for the lock of a hibernated VM, nor for the backup of a VM that has a process.
+	// wakes is true if the call waits neither for the lock of a hibernated VM, nor for a backup, unless that has locked a VM
+	// without a process.
 	wakes bool
 	// discards is true if a restored VM is to be removed, whether it is complete or not.
 	discards bool

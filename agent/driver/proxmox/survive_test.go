@@ -192,21 +192,25 @@ func TestProxmoxTaskIsAwaitedOnlyWhileWorkerLives(t *testing.T) {
 	if _, err := fmt.Sscan(strings.Fields(afterName)[19], &start); err != nil {
 		t.Fatal(err)
 	}
-	task := func(start int64) string {
-		return fmt.Sprintf("UPID:pve1:%08X:%08X:%08X:vzdump:201:root@pam: 0\n", os.Getpid(), start, time.Now().Unix())
+	task := func(kind string, start int64) string {
+		return fmt.Sprintf("UPID:pve1:%08X:%08X:%08X:%s:201:root@pam: 0\n", os.Getpid(), start, time.Now().Unix(), kind)
 	}
 
 	d := h.driver()
-	h.write("var/log/pve/tasks/active", task(start))
+	h.write("var/log/pve/tasks/active", task("qmsnapshot", start))
 	if vm := observeOnlyVM(t, d); len(vm.GetTasks()) != 1 {
 		t.Errorf("tasks = %v, want 1", vm.GetTasks())
 	}
 
 	// The identity is not checked before the task has ended.
 	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(500 * time.Millisecond)}, ignoreEvents)
-	expect.ErrorOf(t, "with a live worker", err, errdefs.ErrBusy, "vzdump")
+	expect.ErrorOf(t, "with a live worker", err, errdefs.ErrBusy, "qmsnapshot")
 
-	h.write("var/log/pve/tasks/active", task(start+1))
+	h.write("var/log/pve/tasks/active", task("vzdump", start))
+	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(5 * time.Second)}, ignoreEvents)
+	expect.ErrorOf(t, "with a backup that has not locked the VM", err, errdefs.ErrRefused)
+
+	h.write("var/log/pve/tasks/active", task("qmsnapshot", start+1))
 	_, err = d.Start(t.Context(), &driverv1.StartRequest{Identity: drivertest.Identity(201), Deadline: durationpb.New(5 * time.Second)}, ignoreEvents)
 	if !errors.Is(err, errdefs.ErrRefused) { // it is not ours
 		t.Errorf("with a dead worker: %v", err)
