@@ -130,6 +130,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 	})
 
 	g.Go(func() error { return service.updater.Watch(ctx) })
+	g.Go(func() error { return service.health.Watch(ctx) })
 	g.Go(func() error { return service.fileLists.Watch(ctx) })
 	g.Go(func() error { return peers.Run(base) })
 	g.Go(func() error { return scrapes.Run(base) })

@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/agent/evidence"
 	"github.com/homeiac/homelab/agent/filelist"
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/health"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/image"
 	"github.com/homeiac/homelab/agent/osupdate"
@@ -48,6 +49,7 @@ type Service struct {
 	restorer   *restore.Restorer
 	fileLists  *filelist.Lists
 	updater    *osupdate.Updater
+	health     *health.Watcher
 	evidence   *evidence.Collector
 	handlers   map[homelabv1.Action]step.Handler
 	inside     Guests // nil if the agent works inside guests itself
@@ -88,7 +90,8 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
 	s.fileLists = &filelist.Lists{Dir: filepath.Join(cfg.State, "file-lists"), Host: s.host, Run: s.runOverSSH, Locate: s.locateArchiveFile, Now: s.now, Log: log}
 	s.evidence = &evidence.Collector{Host: s.host, Guests: s.guests}
-	s.updater = osupdate.New(s.name, s.host, s.guests, s.now)
+	s.health = health.New(s.host, s.now)
+	s.updater = osupdate.New(s.name, s.host, s.health, s.guests, s.now)
 	s.cluster = &cluster.Steps{
 		Fleet: fleet, Host: s.host, Guests: s.guests, Files: s.images.Store,
 		Inspector: &cluster.Inspector{Guests: s.guests, Files: s.images.Store, Packages: s.updater.GuestPackages, Now: s.now},

@@ -27,7 +27,7 @@ func TestDoctorSaysWhatToTypeForEachProblem(t *testing.T) {
 	for _, want := range []string{
 		"! hosts pve3 is unreachable - k3s-3 cannot be checked check the host's power",
 		"! firewall warning: The firewall on pve1 blocks a port that homelab needs: add the rule IN ACCEPT", "on pve2: systemctl restart chrony",
-		"+ storages",
+		"- storages their state is unknown on pve1, pve2 and pve3", "- hardware no pool, disk, CPU sensor or kernel log could be checked",
 	} {
 		clitest.Contains(t, strings.Join(strings.Fields(got.Out), " "), want)
 	}

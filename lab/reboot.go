@@ -109,6 +109,7 @@ func (l *Lab) newBoot(h *pve.Host, uptime time.Duration) error {
 			c.Boots++
 			c.Kernel = kernel
 		}),
+		h.PutFile(node.KernelLog, ""),
 		system.LogBoot(l.Dir, h.Config().Name),
 	)
 }

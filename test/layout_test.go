@@ -37,7 +37,7 @@ var pure = []string{
 	"internal/guestos/packages", "internal/present/problem", "internal/pve/parse", "internal/sys/sh", "internal/setting", "internal/snapshot",
 	"internal/pve/space", "internal/spec", "internal/pve/storagerule", "internal/pve/vma", "internal/link/verifytext", "internal/text/window",
 	"internal/k3s/workload", "internal/text/filename", "internal/text/yamlsyntax",
-	"internal/xslices",
+	"internal/xslices", "internal/pve/onboot",
 }
 
 // impure are imports that a pure package must not have, with all below them.

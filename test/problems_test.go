@@ -29,6 +29,7 @@ import (
 	"github.com/homeiac/homelab/controller/publish/notify"
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/present/problem/problemtest"
@@ -59,6 +60,8 @@ func TestAllConsumersAgree(t *testing.T) {
 		{"a host is off", func(f *fleetState) { f.PowerOffHosts(2) }, "host-silent critical"},
 		{"a storage with guests is full", func(f *fleetState) { f.Storage(1).FreeBytes = 0 }, "storage-full critical"},
 		{"a storage fills up", func(f *fleetState) { f.Host(1).StorageGrowth = map[string]int64{"local": 10 << 30} }, "storage-filling warning"},
+		{"an unmanaged VM is down", func(f *fleetState) { f.AddCrashedRouter(2) }, "other-vm-down warning"},
+		{"a pool is suspended", func(f *fleetState) { f.Health(2).Pools = []*homelabv1.DiskPool{{Name: "tank", Suspended: true}} }, "pool-suspended critical"},
 		{"etcd is full", (*fleetState).FillEtcd, "etcd-full critical"},
 		{"etcd's disk is slow", func(f *fleetState) { f.SlowEtcd(2) }, "etcd-slow warning"},
 		{"a server stays cordoned", func(f *fleetState) { f.Status.GetCluster().GetNodes()[0].Cordoned = true }, "node-cordoned warning"},

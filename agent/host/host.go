@@ -44,7 +44,7 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 		At:              timestamppb.New(now),
 		PveVersion:      h.pveVersion(),
 		CorruptsVxlan:   h.corruptsVXLAN(),
-		UptimeSeconds:   h.uptime(now),
+		UptimeSeconds:   h.Uptime(now),
 		BootId:          h.BootID(),
 		ShuttingDown:    h.shutdownFact(),
 		Cpus:            h.cpuCount(),
@@ -65,6 +65,8 @@ func (h *Host) Observe(now time.Time) *homelabv1.Observation {
 	}
 	o.Uptimes = stat.uptimes(now.Add(-time.Duration(o.UptimeSeconds+1) * time.Second)) // the uptime is rounded down
 
+	o.OnbootContainers = h.onbootContainers(o.NodeName, stat, now)
+	o.OnbootDelaySeconds = h.onbootDelaySeconds(o.NodeName)
 	o.Mappings = h.resourceMappings(o.NodeName)
 	o.Pools, o.PoolsKnown = h.resourcePools()
 	o.BackupJobs = h.backupJobs()

@@ -58,8 +58,8 @@ func (h *Host) processor() *homelabv1.Processor {
 	}
 }
 
-// uptime returns the seconds since boot, or 0 if the boot time cannot be read.
-func (h *Host) uptime(now time.Time) int64 {
+// Uptime returns the seconds since boot, or 0 if the boot time cannot be read.
+func (h *Host) Uptime(now time.Time) int64 {
 	for line := range h.lines("proc/stat") {
 		rest, ok := strings.CutPrefix(line, "btime ")
 		if !ok {

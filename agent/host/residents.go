@@ -40,8 +40,6 @@ func (h *Host) AddNeighbours(ctx context.Context, in *homelabv1.HostInspection) 
 		p.Here = providedHereFact(p, in, members, arp)
 	}
 	in.Watchdogs = h.watchdogs(members, in.GetHaResources())
-	settings, _ := os.ReadFile(h.Path("etc/pve/nodes", members.NodeName, "config")) // most nodes have none
-	in.OnbootDelaySeconds = parse.OnbootDelay(settings)
 	return nil
 }
 

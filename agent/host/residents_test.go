@@ -60,7 +60,7 @@ func TestAddNeighboursFindsProvidersAndWatchdogs(t *testing.T) {
 	expect("elsewhere", "[far box]", here[homelabv1.Truth_TRUTH_NO])
 	w := in.GetWatchdogs()
 	expect("watchdogs", "[b torn] [new] true", w.GetArmed(), w.GetUnreported(), w.GetArmedByShutdown())
-	expect("delays", "30 90", in.GetOnbootDelaySeconds(), in.GetResidents()[0].GetUpSeconds())
+	expect("delays", "30 90", h.Observe(time.Now()).GetOnbootDelaySeconds(), in.GetResidents()[0].GetUpSeconds())
 	expect("storages", "[] [own vg]", in.GetResidents()[0].GetStorages(), in.GetResidents()[1].GetStorages())
 	expect("since the boot", "map[101:7]", h.readStat().uptimes(time.Unix(10, 0)).GetSeconds())
 }

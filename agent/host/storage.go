@@ -45,7 +45,8 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 
 	var out []*homelabv1.Storage
 	configs := parse.Storages(data)
-	folders := h.readFolders(configs, o.GetNodeName())
+	suspended := h.findSuspendedPools(configs)
+	folders := h.readFolders(configs, o.GetNodeName(), suspended)
 	mounts := h.readMountPoints()
 	for i, s := range configs {
 		folder := folders[i]
@@ -78,6 +79,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 
 		one.Active = h.storageActiveFact(s, folder, o.GetNodeName(), st, now)
 		one.Hangs = folder.hangs
+		one.SuspendedPool = folder.suspendedPool
 		one.OnRoot = mounts.isOnRoot(s)
 		one.UnexpectedMount = mounts.findUnexpected(s)
 		one.HookScripts = folder.hookScripts
@@ -96,6 +98,8 @@ func (h *Host) storageActiveFact(s parse.StorageConfig, folder storageFolder, no
 		return fact.Nof("%s", why)
 	}
 	switch {
+	case folder.suspendedPool != "":
+		return fact.Nof("its ZFS pool %s is suspended", folder.suspendedPool)
 	case folder.hangs:
 		return fact.Nof("its folder %s does not respond", s.Path)
 	case folder.missing:

@@ -19,19 +19,26 @@ import (
 type storageFolder struct {
 	hangs, missing  bool
 	total, reserved int64 // bytes of its file system
+	// suspendedPool is set if nothing was read, because the storage is on that pool.
+	suspendedPool string
 
 	hookScripts, snippets []string
 	snippetsKnown         *homelabv1.Fact
 }
 
 // readFolders reads the folders of the node's storages at once, so that several hung shares cost one wait.
-func (h *Host) readFolders(storages []parse.StorageConfig, node string) []storageFolder {
+func (h *Host) readFolders(storages []parse.StorageConfig, node string, suspendedPools map[string]string) []storageFolder {
 	folders := make([]storageFolder, len(storages))
 	var all sync.WaitGroup
 	for i, s := range storages {
-		if s.Path == "" || !s.IsEnabledOn(node) {
+		if !s.IsEnabledOn(node) {
 			continue
 		}
+		folders[i].suspendedPool = suspendedPools[s.Name]
+		if s.Path == "" || folders[i].suspendedPool != "" {
+			continue
+		}
+
 		all.Go(func() {
 			folder, err := stall.Call(h.Path(s.Path), stall.ShortTimeout, func() (storageFolder, error) { return h.readFolder(s), nil })
 			folder.hangs = err != nil

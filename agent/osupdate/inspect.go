@@ -171,7 +171,9 @@ func (u *Updater) inspectHost(ctx context.Context) (*homelabv1.HostInspection, p
 	if u.host.HasCorosync() {
 		in.Votes = h.Votes
 	}
-	switch {
+	switch ofPools := u.health.WhyNoReboot(ctx, u.name); {
+	case ofPools != "":
+		in.Busy = ofPools
 	case u.host.IsBackupRunning():
 		in.Busy = "a reboot would abort a backup that is running on the host; wait for the backup to finish"
 	case h.LockedBy != "":

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/homeiac/homelab/agent/guest"
+	"github.com/homeiac/homelab/agent/health"
 	"github.com/homeiac/homelab/agent/host"
 	"github.com/homeiac/homelab/agent/step"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -18,6 +19,7 @@ import (
 type Updater struct {
 	name   string // the host's
 	host   *host.Host
+	health *health.Watcher
 	guests *guest.Finder
 	now    func() time.Time
 	cache  cache
@@ -25,8 +27,8 @@ type Updater struct {
 }
 
 // New returns an Updater for the named host. Observations have no packages unless Watch runs.
-func New(name string, h *host.Host, guests *guest.Finder, now func() time.Time) *Updater {
-	return &Updater{name: name, host: h, guests: guests, now: now, due: make(chan *machine, 256)}
+func New(name string, h *host.Host, watcher *health.Watcher, guests *guest.Finder, now func() time.Time) *Updater {
+	return &Updater{name: name, host: h, health: watcher, guests: guests, now: now, due: make(chan *machine, 256)}
 }
 
 // Handlers returns the handler for each action.

@@ -75,7 +75,7 @@ func ignoreEvents(*homelabv1.Event) {}
 
 func installOn(t *testing.T, m *machine) (*agentv1.StepResult, error) {
 	t.Helper()
-	return New("pve1", nil, nil, time.Now).install(t.Context(), m, &homelabv1.Packages{}, ignoreEvents)
+	return New("pve1", nil, nil, nil, time.Now).install(t.Context(), m, &homelabv1.Packages{}, ignoreEvents)
 }
 
 func TestInstallIsJudgedByPackagesNotExitCode(t *testing.T) {
@@ -122,7 +122,7 @@ func TestInstallFailsIfNextKernelLacksModule(t *testing.T) {
 
 func TestDownloadDoesNotStartAfterInterruptedDpkg(t *testing.T) {
 	apt := &fakeApt{before: oneUpdate + section("unfinished", "/var/lib/dpkg/updates/0000"), job: endedJob("100")}
-	if _, err := New("pve1", nil, nil, time.Now).download(t.Context(), apt.machine(), nil, ignoreEvents); err != nil {
+	if _, err := New("pve1", nil, nil, nil, time.Now).download(t.Context(), apt.machine(), nil, ignoreEvents); err != nil {
 		t.Error(err)
 	}
 }
@@ -171,7 +171,7 @@ func TestStalledMachineIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := new(fakeApt).machine()
 		m.shell = stalledShell{}
-		known := New("pve1", nil, nil, time.Now).inspectPackages(t.Context(), m, true).GetKnown()
+		known := New("pve1", nil, nil, nil, time.Now).inspectPackages(t.Context(), m, true).GetKnown()
 		if got, want := known.GetCause(), homelabv1.Cause_CAUSE_NO_ANSWER; got != want {
 			t.Errorf("inspection: cause = %v, want %v", got, want)
 		}

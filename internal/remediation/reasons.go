@@ -14,6 +14,13 @@ func ForRepairSuspended(guest string) []Fix {
 	return []Fix{Why.To("to see why", guest), Resume.To("to allow another attempt", guest), Recreate.To("to recreate it", guest)}
 }
 
+// ForSuspendedPool returns the fixes for a ZFS pool that does no I/O. A normal shutdown can hang in that state.
+func ForSuspendedPool(host, pool string) (resume, reset Fix) {
+	resume = OnHost(host, "reconnect the disk. Then", "zpool clear %s", pool)
+	reset = Drain.To("if that fails, drain the host", host).FollowedBy(Manual("then reset the host by hand"))
+	return resume, reset
+}
+
 // Without returns a text without those of the given fixes that it contains.
 func Without(words string, fixes ...Fix) string {
 	return Text{Words: words, Fixes: fixes}.WithoutFixes()

@@ -42,7 +42,7 @@ func (r *program) pveversion(args []string) error {
 // IsProgram reports whether Main simulates a program of that name.
 func IsProgram(name string) bool {
 	switch name {
-	case "qm", "pvesm", "pvesh", "pveversion", "vzdump", "qmrestore", "lvs", "lvchange", "zfs", "qemu-img":
+	case "qm", "pvesm", "pvesh", "pveversion", "vzdump", "qmrestore", "lvs", "lvchange", "zfs", "zpool", "smartctl", "qemu-img":
 		return true
 	}
 	return false

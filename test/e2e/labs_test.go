@@ -52,7 +52,9 @@ func upStartsOnlyWhatIsMissing(l *lab) {
 	t := l.t
 	before := map[int]string{}
 	for _, p := range l.processes() {
-		before[p.pid] = strings.Join(p.argv, " ")
+		if isCheck := strings.HasSuffix(p.argv[0], "/smartctl") || strings.HasSuffix(p.argv[0], "/zpool"); !isCheck { // those end by themselves
+			before[p.pid] = strings.Join(p.argv, " ")
+		}
 	}
 
 	agent, _ := l.agentPID("pve1")

@@ -18,6 +18,7 @@ var notInALife = []string{
 	"completion", "init", "schema", "version", "notify", "notify add", "notify ls", "notify remove", "notify test",
 	// These take minutes, or would hold up a new root. They have tests of their own.
 	"selftest", "path-mtu", "etcd-slow", "trust add", "new-router", "backup-job", "no-delete", "volumes ls",
+	"pool-fault", "md-degraded", "disk-failing", "kernel-log", "cpu-hot", "usb-unplugged", "container-down",
 }
 
 // A new command or fault needs an event.

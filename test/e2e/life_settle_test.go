@@ -37,6 +37,7 @@ func (l *life) settle() (typed int) {
 		screens := fmt.Sprintf("\nplan: exit %d, %+v%s\nthe last command: %s", plan.exit, notesOf(plan), plan.stderr, last)
 		if json.Unmarshal([]byte(answer.stdout), &status) == nil && !status.isInProgress() { // otherwise the controller starts, or continues
 			screens = fmt.Sprintf("\nproblems: %+v%s", status.Problems, screens)
+			l.startOtherVMs(status)
 			if command, ofStatus := l.nextCommand(status, plan, name, unapplied); command != "" {
 				if l.controllerKilled && strings.Contains(command, "k3s restore") {
 					l.t.Errorf("the restore did not go on by itself:%s", screens)
@@ -64,6 +65,15 @@ func (l *life) settle() (typed int) {
 		check()
 	}
 	return typed
+}
+
+// startOtherVMs starts the unmanaged VMs that status reports as down. A host of the lab that boots without a quorum leaves them off.
+func (l *life) startOtherVMs(status statusDoc) {
+	for _, p := range status.Problems {
+		if vmid, isDown := strings.CutPrefix(p.Command, "qm start "); isDown && strings.HasPrefix(p.ID, "other-vm-down") && p.needsPerson() {
+			l.qmOn(conf{host: p.CommandHost, vmid: vmid}, "start")
+		}
+	}
 }
 
 // isIdle reports whether the controller answers, and neither runs nor is about to resume anything. The fleet can look well between

@@ -291,6 +291,9 @@ func TestStatusCasesCoverEveryFaultOfTheLab(t *testing.T) {
 	// These faults do not show in status at once, so they have tests of their own.
 	tried := []string{"etcd-slow", "controller-kill", "controller-start", "dhcp-lease", "vzdump", "backup-job", "no-delete", "qmrestore", "no-return",
 		"new-router"}
+	for _, c := range hostFaults {
+		tried = append(tried, strings.Fields(c.fault)[0])
+	}
 	cases := slices.Concat(repairableFaults, externalFaults)
 	for _, c := range maintenanceCases {
 		cases = append(cases, c.faultCase)

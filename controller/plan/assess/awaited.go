@@ -7,13 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
-)
-
-const (
-	// StartGrace is how long after its boot a host gets to start VMs by itself, apart from their delays.
-	StartGrace = 5 * time.Minute
-	// timePerStart is added for each VM, because Proxmox starts the VMs one after the other.
-	timePerStart = 10 * time.Second
+	"github.com/homeiac/homelab/internal/pve/onboot"
 )
 
 // InstancesToAwait returns the running VMs and containers of a host that only Proxmox starts again after a reboot. The record
@@ -24,12 +18,12 @@ func (st *State) InstancesToAwait(host string) (all []records.AwaitedVM) {
 		return nil
 	}
 
-	within := StartGrace + time.Duration(st.Desired.Inspection.Hosts[host].GetOnbootDelaySeconds())*time.Second
+	var delays []time.Duration
 	for _, r := range st.Instances(h) {
 		if r.Host != host || !r.StartsAtBoot {
 			continue
 		}
-		within += r.Up + timePerStart
+		delays = append(delays, r.Up)
 		weStartIt := st.InAnySpec(r) && !st.CheckPowerProtection(host, r.VMID, r.VM).Blocks()
 		if r.Runs && !weStartIt {
 			all = append(all, records.AwaitedVM{VMID: r.VMID, Name: r.Name, Container: r.Container, BootID: h.Obs.GetBootId(), Up: r.Up})
@@ -38,7 +32,7 @@ func (st *State) InstancesToAwait(host string) (all []records.AwaitedVM) {
 
 	services := st.ServicesOf(h)
 	for i := range all {
-		all[i].Within = within
+		all[i].Within = onboot.Timeout(h.Obs, delays)
 		for _, s := range services {
 			if s.Storage != "" && s.By != nil && s.By.VMID == all[i].VMID {
 				all[i].Serves = append(all[i].Serves, s.Storage)

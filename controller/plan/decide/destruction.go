@@ -180,6 +180,7 @@ func checkContents(p *planner, g *assess.Guest, named bool, f *blocker.Reasons) 
 	if named {
 		return
 	}
+	f.Add(checkDiskErrors(g))
 	if g.Host.Obs.GetUptimeSeconds() == 0 {
 		f.Unknown("the uptime of %s is unknown, so its guests may still be booting", g.Host.Name)
 	}

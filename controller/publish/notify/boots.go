@@ -122,11 +122,12 @@ func withBootChanges(changes []change, stored *store.Notices, found map[string]s
 	return changes
 }
 
-// showsMissingPart reports whether a problem shows that a guest of a host, or Kubernetes, is not back.
+// showsMissingPart reports whether a problem shows that a VM or container of a host, or Kubernetes, is not back.
 func showsMissingPart(p problem.Problem, host string) bool {
 	topic := p.Kind.Info().Topic
 	isOffOnPurpose := p.Intended && p.Kind != problem.GuestStarting && p.Kind != problem.GuestBusy
-	isAboutGuest := topic == problem.TopicGuest && p.Subject.Host == host
+	hidesGuests := p.Kind == problem.PVEClusterDown || p.Kind == problem.DriverBroken
+	isAboutGuest := (topic == problem.TopicGuest || p.Kind == problem.OtherVMDown || hidesGuests) && p.Subject.Host == host
 	isOutage := topic == problem.TopicQuorum && p.Severity != problem.Warning
 	return (isAboutGuest || isOutage) && !isOffOnPurpose
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/store"
+	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/internal/present/problem/problemtest"
 )
 
@@ -74,6 +75,24 @@ func TestUnplannedBootWaitsForItsGuests(t *testing.T) {
 	mustHaveReceived(t, r, stopped)
 	n.observeSecondBoot(t, 3, crashed)
 	mustHaveReceived(t, r, stopped, booted+" Not everything is back:")
+}
+
+func TestUnplannedBootWaitsForUnmanagedVMs(t *testing.T) {
+	r := &receiver{}
+	n := newRigBeforeBoot(t, new(memoryStore), ntfyURL(t, r), offFor)
+	routerOff := func(f *fleet) { f.AddCrashedRouter(4) }
+
+	n.observeSecondBoot(t, 5, routerOff)
+	mustHaveReceived(t, r)
+	n.observeSecondBoot(t, 5, routerOff)
+	mustHaveReceived(t, r, booted+" Not everything is back:")
+}
+
+func TestUnplannedBootWaitsUntilTheVMsAreKnown(t *testing.T) {
+	unlisted := problem.Problem{Kind: problem.PVEClusterDown, Subject: problem.Subject{Type: problem.Host, Name: "pve4", Host: "pve4"}}
+	if !showsMissingPart(unlisted, "pve4") {
+		t.Error("the guests count as back while Proxmox cannot list them")
+	}
 }
 
 func TestPlannedBootIsNotNotified(t *testing.T) {

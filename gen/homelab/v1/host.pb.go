@@ -493,7 +493,9 @@ type Storage struct {
 	// The mount point of a directory storage that is on a mounted disk, if storage.cfg does not expect that mount (is_mountpoint).
 	UnexpectedMount string `protobuf:"bytes,1032,opt,name=unexpected_mount,json=unexpectedMount,proto3" json:"unexpected_mount,omitempty"`
 	// The server and the export, share or datastore of a storage in the network. Storages with the same source have the same files.
-	Source        string `protobuf:"bytes,1060,opt,name=source,proto3" json:"source,omitempty"`
+	Source string `protobuf:"bytes,1060,opt,name=source,proto3" json:"source,omitempty"`
+	// The ZFS pool that it is on, if that pool is suspended. The storage is then not active.
+	SuspendedPool string `protobuf:"bytes,1310,opt,name=suspended_pool,json=suspendedPool,proto3" json:"suspended_pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -692,6 +694,13 @@ func (x *Storage) GetUnexpectedMount() string {
 func (x *Storage) GetSource() string {
 	if x != nil {
 		return x.Source
+	}
+	return ""
+}
+
+func (x *Storage) GetSuspendedPool() string {
+	if x != nil {
+		return x.SuspendedPool
 	}
 	return ""
 }
@@ -1743,8 +1752,14 @@ type Observation struct {
 	LacksQdevice bool `protobuf:"varint,900,opt,name=lacks_qdevice,json=lacksQdevice,proto3" json:"lacks_qdevice,omitempty"`
 	// Why an incomplete VM or the copy of a restore of files could not be removed; empty if there is none.
 	RestoreLeftover string `protobuf:"bytes,1040,opt,name=restore_leftover,json=restoreLeftover,proto3" json:"restore_leftover,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// What its pools, disks, kernel and CPU report; unset when not known.
+	Health *HostHealth `protobuf:"bytes,1310,opt,name=health,proto3" json:"health,omitempty"`
+	// The containers that start with it.
+	OnbootContainers []*OnbootContainer `protobuf:"bytes,1311,rep,name=onboot_containers,json=onbootContainers,proto3" json:"onboot_containers,omitempty"`
+	// How long it waits after a boot before it starts the first VM (startall-onboot-delay).
+	OnbootDelaySeconds int32 `protobuf:"varint,1312,opt,name=onboot_delay_seconds,json=onbootDelaySeconds,proto3" json:"onboot_delay_seconds,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Observation) Reset() {
@@ -2174,6 +2189,27 @@ func (x *Observation) GetRestoreLeftover() string {
 		return x.RestoreLeftover
 	}
 	return ""
+}
+
+func (x *Observation) GetHealth() *HostHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+func (x *Observation) GetOnbootContainers() []*OnbootContainer {
+	if x != nil {
+		return x.OnbootContainers
+	}
+	return nil
+}
+
+func (x *Observation) GetOnbootDelaySeconds() int32 {
+	if x != nil {
+		return x.OnbootDelaySeconds
+	}
+	return 0
 }
 
 // K3sCache lists the files of k3s releases on a host. The storage of each file is the version of its release.
@@ -2711,7 +2747,7 @@ var File_homelab_v1_host_proto protoreflect.FileDescriptor
 const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"\x15homelab/v1/host.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x17homelab/v1/upkeep.proto\"\xce\x02\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x17homelab/v1/backup.proto\x1a\x15homelab/v1/fact.proto\x1a\x16homelab/v1/guest.proto\x1a\x17homelab/v1/health.proto\x1a\x17homelab/v1/upkeep.proto\"\xce\x02\n" +
 	"\x06Bridge\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\x02up\x18\x02 \x01(\v2\x10.homelab.v1.FactR\x02up\x12*\n" +
@@ -2726,7 +2762,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vHostNetwork\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x18\n" +
 	"\agateway\x18\x02 \x01(\tR\agateway\x12\x12\n" +
-	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xa6\a\n" +
+	"\x04vlan\x18\x03 \x01(\x05R\x04vlan\"\xce\a\n" +
 	"\aStorage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x18\n" +
@@ -2757,7 +2793,9 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\tretention\x18\x86\b \x01(\tR\tretention\x12\x18\n" +
 	"\aon_root\x18\x87\b \x01(\bR\x06onRoot\x12*\n" +
 	"\x10unexpected_mount\x18\x88\b \x01(\tR\x0funexpectedMount\x12\x17\n" +
-	"\x06source\x18\xa4\b \x01(\tR\x06source\x1a:\n" +
+	"\x06source\x18\xa4\b \x01(\tR\x06source\x12&\n" +
+	"\x0esuspended_pool\x18\x9e\n" +
+	" \x01(\tR\rsuspendedPool\x1a:\n" +
 	"\fFoldersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdd\x01\n" +
@@ -2837,7 +2875,7 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\n" +
 	"idle_bytes\x18\x02 \x01(\x03R\tidleBytes\x12\"\n" +
 	"\rzfs_min_bytes\x18\x03 \x01(\x03R\vzfsMinBytes\x12\"\n" +
-	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\x95\x17\n" +
+	"\rzfs_max_bytes\x18\x04 \x01(\x03R\vzfsMaxBytes\"\xc4\x18\n" +
 	"\vObservation\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12\x1b\n" +
 	"\tnode_name\x18\x02 \x01(\tR\bnodeName\x12*\n" +
@@ -2907,7 +2945,13 @@ const file_homelab_v1_host_proto_rawDesc = "" +
 	"\vbackup_jobs\x18\x8c\x06 \x03(\v2\x15.homelab.v1.BackupJobR\n" +
 	"backupJobs\x12$\n" +
 	"\rlacks_qdevice\x18\x84\a \x01(\bR\flacksQdevice\x12*\n" +
-	"\x10restore_leftover\x18\x90\b \x01(\tR\x0frestoreLeftover\x1aB\n" +
+	"\x10restore_leftover\x18\x90\b \x01(\tR\x0frestoreLeftover\x12/\n" +
+	"\x06health\x18\x9e\n" +
+	" \x01(\v2\x16.homelab.v1.HostHealthR\x06health\x12I\n" +
+	"\x11onboot_containers\x18\x9f\n" +
+	" \x03(\v2\x1b.homelab.v1.OnbootContainerR\x10onbootContainers\x121\n" +
+	"\x14onboot_delay_seconds\x18\xa0\n" +
+	" \x01(\x05R\x12onbootDelaySeconds\x1aB\n" +
 	"\x14UnreadableFilesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b'\x10(J\x04\b(\x10)J\x04\b)\x10*J\x04\b2\x103J\x04\bZ\x10[J\x04\bd\x10eJ\x04\bg\x10hJ\x04\bh\x10iJ\x04\bx\x10yJ\x06\b\x83\x01\x10\x84\x01J\x06\b\x85\x01\x10\x86\x01J\x06\b\x8c\x01\x10\x8d\x01J\x06\b\x96\x01\x10\x97\x01J\x06\b\x97\x01\x10\x98\x01J\x06\b\xa0\x01\x10\xa1\x01J\x06\b\xea\x03\x10\xeb\x03J\x06\b\xd8\x04\x10\xd9\x04J\x06\b\xee\x05\x10\xef\x05R\x10takes_cloud_initR\x12takes_ssh_settingsR\x15takes_large_manifestsR\vkeeps_disksR\x12moves_unused_disksR\x10follows_qm_startR\x0fplaces_snippetsR\x13writes_network_dataR\vdhcp_by_macR\x06sweepsR\n" +
@@ -3040,7 +3084,9 @@ var file_homelab_v1_host_proto_goTypes = []any{
 	(*Packages)(nil),              // 33: homelab.v1.Packages
 	(*Uptimes)(nil),               // 34: homelab.v1.Uptimes
 	(*BackupJob)(nil),             // 35: homelab.v1.BackupJob
-	(*Maintenance)(nil),           // 36: homelab.v1.Maintenance
+	(*HostHealth)(nil),            // 36: homelab.v1.HostHealth
+	(*OnbootContainer)(nil),       // 37: homelab.v1.OnbootContainer
+	(*Maintenance)(nil),           // 38: homelab.v1.Maintenance
 }
 var file_homelab_v1_host_proto_depIdxs = []int32{
 	26, // 0: homelab.v1.Bridge.up:type_name -> homelab.v1.Fact
@@ -3095,23 +3141,25 @@ var file_homelab_v1_host_proto_depIdxs = []int32{
 	33, // 49: homelab.v1.Observation.packages:type_name -> homelab.v1.Packages
 	34, // 50: homelab.v1.Observation.uptimes:type_name -> homelab.v1.Uptimes
 	35, // 51: homelab.v1.Observation.backup_jobs:type_name -> homelab.v1.BackupJob
-	13, // 52: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
-	14, // 53: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
-	3,  // 54: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
-	28, // 55: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
-	17, // 56: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
-	28, // 57: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
-	21, // 58: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
-	25, // 59: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
-	28, // 60: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
-	36, // 61: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
-	28, // 62: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
-	26, // 63: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	36, // 52: homelab.v1.Observation.health:type_name -> homelab.v1.HostHealth
+	37, // 53: homelab.v1.Observation.onboot_containers:type_name -> homelab.v1.OnbootContainer
+	13, // 54: homelab.v1.K3sCache.files:type_name -> homelab.v1.ImageCopy
+	14, // 55: homelab.v1.K3sCache.parts:type_name -> homelab.v1.ImagePart
+	3,  // 56: homelab.v1.HostStatus.state:type_name -> homelab.v1.HostState
+	28, // 57: homelab.v1.HostStatus.since:type_name -> google.protobuf.Timestamp
+	17, // 58: homelab.v1.HostStatus.observation:type_name -> homelab.v1.Observation
+	28, // 59: homelab.v1.HostStatus.online_since:type_name -> google.protobuf.Timestamp
+	21, // 60: homelab.v1.HostStatus.drained:type_name -> homelab.v1.HostDrain
+	25, // 61: homelab.v1.HostStatus.storage_growth:type_name -> homelab.v1.HostStatus.StorageGrowthEntry
+	28, // 62: homelab.v1.HostStatus.certificate_expired:type_name -> google.protobuf.Timestamp
+	38, // 63: homelab.v1.HostStatus.maintenance:type_name -> homelab.v1.Maintenance
+	28, // 64: homelab.v1.HostDrain.since:type_name -> google.protobuf.Timestamp
+	26, // 65: homelab.v1.Orphan.ours:type_name -> homelab.v1.Fact
+	66, // [66:66] is the sub-list for method output_type
+	66, // [66:66] is the sub-list for method input_type
+	66, // [66:66] is the sub-list for extension type_name
+	66, // [66:66] is the sub-list for extension extendee
+	0,  // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_host_proto_init() }
@@ -3122,6 +3170,7 @@ func file_homelab_v1_host_proto_init() {
 	file_homelab_v1_backup_proto_init()
 	file_homelab_v1_fact_proto_init()
 	file_homelab_v1_guest_proto_init()
+	file_homelab_v1_health_proto_init()
 	file_homelab_v1_upkeep_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

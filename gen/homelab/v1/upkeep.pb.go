@@ -432,8 +432,8 @@ type HostInspection struct {
 	MissingModules []string `protobuf:"bytes,5,rep,name=missing_modules,json=missingModules,proto3" json:"missing_modules,omitempty"`
 	// Its running containers.
 	Containers []*Container `protobuf:"bytes,6,rep,name=containers,proto3" json:"containers,omitempty"`
-	// What a reboot would interrupt now, with the fix: a backup, an unfinished installation of packages, or a program
-	// that blocks a shutdown. Empty when there is nothing. The step reboot is refused with this text.
+	// What a reboot would interrupt now, with the fix: a pool that is suspended or rebuilds, a backup, an unfinished installation
+	// of packages, or a program that blocks a shutdown. Empty when there is nothing. The step reboot is refused with this text.
 	Busy string `protobuf:"bytes,7,opt,name=busy,proto3" json:"busy,omitempty"`
 	// Whether busy is about a program that holds dpkg's lock. A run waits for that program.
 	PackagesLocked bool `protobuf:"varint,770,opt,name=packages_locked,json=packagesLocked,proto3" json:"packages_locked,omitempty"`
@@ -444,11 +444,9 @@ type HostInspection struct {
 	// Its own IP addresses.
 	Addresses []string `protobuf:"bytes,392,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	// HA's watchdogs on the other nodes that are online. Unset if no other node is known.
-	Watchdogs *Watchdogs `protobuf:"bytes,393,opt,name=watchdogs,proto3" json:"watchdogs,omitempty"`
-	// How long it waits after a boot before it starts the first VM (startall-onboot-delay).
-	OnbootDelaySeconds int32 `protobuf:"varint,394,opt,name=onboot_delay_seconds,json=onbootDelaySeconds,proto3" json:"onboot_delay_seconds,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	Watchdogs     *Watchdogs `protobuf:"bytes,393,opt,name=watchdogs,proto3" json:"watchdogs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *HostInspection) Reset() {
@@ -563,13 +561,6 @@ func (x *HostInspection) GetWatchdogs() *Watchdogs {
 		return x.Watchdogs
 	}
 	return nil
-}
-
-func (x *HostInspection) GetOnbootDelaySeconds() int32 {
-	if x != nil {
-		return x.OnbootDelaySeconds
-	}
-	return 0
 }
 
 // Votes is corosync's count, as one host sees it.
@@ -1111,7 +1102,7 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\x10PostponedRestart\x12\x18\n" +
 	"\awindows\x18\x01 \x01(\x05R\awindows\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
-	"\abudgets\x18\x03 \x03(\tR\abudgets\"\xdb\x04\n" +
+	"\abudgets\x18\x03 \x03(\tR\abudgets\"\xc6\x04\n" +
 	"\x0eHostInspection\x120\n" +
 	"\bpackages\x18\x01 \x01(\v2\x14.homelab.v1.PackagesR\bpackages\x12'\n" +
 	"\x05votes\x18\x02 \x01(\v2\x11.homelab.v1.VotesR\x05votes\x129\n" +
@@ -1126,8 +1117,7 @@ const file_homelab_v1_upkeep_proto_rawDesc = "" +
 	"\tresidents\x18\x86\x03 \x03(\v2\x14.homelab.v1.ResidentR\tresidents\x123\n" +
 	"\tproviders\x18\x87\x03 \x03(\v2\x14.homelab.v1.ProviderR\tproviders\x12\x1d\n" +
 	"\taddresses\x18\x88\x03 \x03(\tR\taddresses\x124\n" +
-	"\twatchdogs\x18\x89\x03 \x01(\v2\x15.homelab.v1.WatchdogsR\twatchdogs\x121\n" +
-	"\x14onboot_delay_seconds\x18\x8a\x03 \x01(\x05R\x12onbootDelaySeconds\"\x8a\x01\n" +
+	"\twatchdogs\x18\x89\x03 \x01(\v2\x15.homelab.v1.WatchdogsR\twatchdogsJ\x06\b\x8a\x03\x10\x8b\x03R\x14onboot_delay_seconds\"\x8a\x01\n" +
 	"\x05Votes\x12&\n" +
 	"\x05known\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x05known\x12\x10\n" +
 	"\x03own\x18\x02 \x01(\x05R\x03own\x12\x14\n" +

@@ -10,6 +10,7 @@ const (
 	CheckHosts        Check = "hosts"
 	CheckClocks       Check = "clocks"
 	CheckStorages     Check = "storages"
+	CheckHardware     Check = "hardware"
 	CheckGuests       Check = "guests"
 	CheckCluster      Check = "cluster"
 	CheckCertificates Check = "certificates"
@@ -29,6 +30,7 @@ type Topic string
 const (
 	TopicHost        Topic = "host"
 	TopicStorage     Topic = "storage"
+	TopicPool        Topic = "pool"
 	TopicGuest       Topic = "guest"
 	TopicQuorum      Topic = "quorum"
 	TopicEtcd        Topic = "etcd"

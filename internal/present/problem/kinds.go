@@ -177,6 +177,54 @@ var fleetKinds = []KindInfo{
 		Kind: StorageFilling, Check: CheckStorages, Topic: TopicStorage, Severity: Warning, Delay: longDelay,
 		Meaning: "A storage has less than 10 % of its space or 20 % of its metadata free, or will be full within 14 days",
 	},
+	{
+		Kind: StoragesUnknown, Check: CheckStorages, Severity: Info,
+		Meaning: "Proxmox's `pvestatd` does not report the state and the free space of the storages",
+	},
+	{
+		Kind: PoolSuspended, Check: CheckHardware, Topic: TopicPool, Severity: Critical,
+		Meaning: "A ZFS pool does no I/O, so its storages are not active",
+	},
+	{
+		Kind: PoolDegraded, Check: CheckHardware, Topic: TopicPool, Severity: Warning,
+		Meaning: "A ZFS pool or an md array lacks a disk, or has errors",
+	},
+	{
+		Kind: PoolRebuilding, Check: CheckHardware, Topic: TopicPool, Severity: Info,
+		Meaning: "A ZFS pool or an md array is being rebuilt",
+	},
+	{
+		Kind: DiskFailing, Check: CheckHardware, Severity: Warning,
+		Meaning: "A disk fails its SMART health check, or has more than one pending sector",
+	},
+	{
+		Kind: DiskWorn, Check: CheckHardware, Severity: Info,
+		Meaning: "An NVMe disk has used up its rated writes",
+	},
+	{
+		Kind: DiskErrors, Check: CheckHardware, Severity: Warning,
+		Meaning: "The kernel has logged a failed read or write, or an error of ext4",
+	},
+	{
+		Kind: OOMKill, Check: CheckHardware, Severity: Warning,
+		Meaning: "The host ran out of memory, and its kernel killed a process",
+	},
+	{
+		Kind: NICHangs, Check: CheckHardware, Severity: Warning,
+		Meaning: "The kernel has logged that a network card stopped sending",
+	},
+	{
+		Kind: CPUHot, Check: CheckHardware, Severity: Warning,
+		Meaning: "For an hour, the CPU was within 10 °C of its limit at a load under 80 %. If it states no limit: 90 °C at a load under 25 %",
+	},
+	{
+		Kind: USBMissing, Check: CheckHardware, Severity: Warning, Delay: shortDelay,
+		Meaning: "A USB device of a running VM is not plugged in. The VM is a guest, or has `onboot`",
+	},
+	{
+		Kind: OtherVMDown, Check: CheckHosts, Severity: Warning, Delay: 2 * shortDelay,
+		Meaning: "An unmanaged VM or container with `onboot` is down, and nobody has stopped it in Proxmox since the host booted",
+	},
 
 	{
 		Kind: GuestStopped, Check: CheckGuests, Topic: TopicGuest, Severity: Critical,

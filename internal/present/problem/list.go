@@ -55,7 +55,7 @@ func (l List) NoQuorum() bool {
 	return slices.ContainsFunc(l, func(p Problem) bool { return p.Kind == ClusterDown || p.Kind == ClusterLost })
 }
 
-// Index groups the problems by the host or guest that they belong to. Storages and bridges belong to their host. The
+// Index groups the problems by the host or guest that they belong to. The parts of a host belong to that host. The
 // most severe problem comes first in each group.
 func (l List) Index() (hosts, guests map[string]List) {
 	hosts = map[string]List{}

@@ -37,6 +37,8 @@ const (
 	Host        SubjectType = "host"
 	Storage     SubjectType = "storage"
 	Bridge      SubjectType = "bridge"
+	Device      SubjectType = "device" // a pool, a disk or a network card
+	VM          SubjectType = "vm"     // a VM or a container, whoever owns it
 	Guest       SubjectType = "guest"
 	Cluster     SubjectType = "cluster"
 	Application SubjectType = "application"
@@ -46,8 +48,9 @@ const (
 // Subject is the thing that has a problem.
 type Subject struct {
 	Type SubjectType
-	// Name is empty for the fleet, the controller and the cluster as a whole. Storages and bridges are HOST/NAME. A
-	// shared storage has only its name. The Label of a Spec precedes the names of its cluster: LABEL, or LABEL/NAME.
+	// Name is empty for the fleet, the controller and the cluster as a whole. Storages, bridges and devices are HOST/NAME,
+	// and a VM is HOST/VMID. A shared storage has only its name.
+	// The Label of a Spec precedes the names of its cluster: LABEL, or LABEL/NAME.
 	// An application is NAMESPACE/NAME, after that Label.
 	Name string
 	// Host is the subject's host, or the host itself. It is empty if there is none.

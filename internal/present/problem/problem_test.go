@@ -60,7 +60,7 @@ type state struct {
 	want     []string
 }
 
-var states = slices.Concat(outageStates, storageStates, otherStates)
+var states = slices.Concat(outageStates, storageStates, hardwareStates, otherVMStates, otherStates)
 
 var otherStates = []state{
 	{name: "healthy", cause: func(*fleet) {}, headline: "Everything is healthy", want: nil},

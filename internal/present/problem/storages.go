@@ -29,10 +29,11 @@ func (j *judge) judgeStorages(h *homelabv1.HostStatus) {
 		case s.GetHangs():
 			j.addHungStorage(h, s)
 		case fact.IsNo(s.GetActive()) && j.hasGuestDisks(h.GetName(), s.GetName()):
-			about := Subject{Type: Storage, Name: h.GetName() + "/" + s.GetName(), Host: h.GetName()}
+			about := partSubject(h, Storage, s.GetName())
 			inspect := remediation.OnHost(h.GetName(), "to see why", "pvesm status --storage %s", s.GetName())
 			p := j.add(StorageInactive, about, inspect, "Storage %s on %s is not active", s.GetName(), h.GetName())
 			p.Detail = evidence(s.GetActive().GetReason())
+			j.blame(p, j.find(partSubject(h, Device, s.GetSuspendedPool()).Name, PoolSuspended))
 		case space.ShortageOf(s.GetThinPool()).Why != "" && !space.IsExhausted(s):
 			j.judgeThinPool(h, s)
 		case !fact.IsNo(s.GetActive()) && fact.IsYes(s.GetSpaceKnown()) && s.GetTotalBytes() > 0:
@@ -49,6 +50,26 @@ func (j *judge) judgeStorages(h *homelabv1.HostStatus) {
 		p.Detail = "homelab creates no guest there, and stores no snapshot or backup"
 		p.Else = j.bestAdvice(p)
 		j.blame(p, onRoot)
+	}
+	j.judgeUnreportedStorages(h)
+}
+
+// judgeUnreportedStorages adds a note if pvestatd is silent.
+func (j *judge) judgeUnreportedStorages(h *homelabv1.HostStatus) {
+	storages := h.GetObservation().GetStorages()
+	isUnreported := func(s *homelabv1.Storage) bool {
+		return s.GetSpaceKnown() != nil && fact.IsUnknown(s.GetSpaceKnown()) && !fact.IsNo(s.GetActive())
+	}
+	if !slices.ContainsFunc(storages, isUnreported) {
+		return
+	}
+
+	restart := hostCommandFix(h.GetName(), "to restart pvestatd", "systemctl restart pvestatd")
+	p := j.add(StoragesUnknown, hostSubject(h), restart, "The state of the storages on %s is unknown", h.GetName())
+	p.Detail = "pvestatd does not report them"
+	for _, s := range storages { // pvestatd waits for each storage
+		j.blame(p, j.find(partSubject(h, Device, s.GetSuspendedPool()).Name, PoolSuspended))
+		j.blame(p, j.hungStorageProblem(h.GetName(), s.GetName()))
 	}
 }
 

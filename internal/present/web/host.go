@@ -107,6 +107,7 @@ func hostFacts(h *homelabv1.HostStatus) []pair {
 	all := []pair{
 		{"Address", address}, {"Proxmox VE", o.GetPveVersion()}, {"Proxmox cluster", o.GetPveClusterName()}, {"Agent", h.GetVersion()},
 		{"Processor", o.GetProcessor().GetModel()}, {"Updates", updatesText(o.GetPackages())},
+		{"Health checks", problem.CheckedParts(h)},
 	}
 
 	if o.GetCpus() > 0 {

@@ -102,6 +102,7 @@ func TestHostPageShowsStoragesAndOtherVMs(t *testing.T) {
 	o.NodeName = "pve1"
 	o.Bridges = []*homelabv1.Bridge{{Name: "vmbr0", Up: yes, Mtu: 9000}}
 	o.Storages = []*homelabv1.Storage{{Name: "tank", Active: yes, SpaceKnown: yes, TotalBytes: 100 << 30, FreeBytes: 50 << 30}}
+	o.Health = &homelabv1.HostHealth{Pools: []*homelabv1.DiskPool{{Name: "tank"}, {Name: "usb", Unchecked: true}}, KernelLogRead: true}
 	o.ClusterVmids = []*homelabv1.ClusterVmid{{Vmid: 105, Type: "lxc", Node: "pve1", Name: "pihole"}, {Vmid: 106, Type: "lxc", Node: "pve2", Name: "elsewhere"}}
 	o.Vms = []*homelabv1.VirtualMachine{
 		{Vmid: 100, Name: "photos"},
@@ -111,7 +112,7 @@ func TestHostPageShowsStoragesAndOtherVMs(t *testing.T) {
 	}
 	page := getPage(t, pagesOf(t, &fakeController{status: resp}, true), "/hosts/pve1", http.StatusOK)
 	wantTexts(t, page, `data-kind="storage-filling"`, "50 of 100 GiB used", "full in about 5 days", `state warn">storage filling`, "MTU 9000", "5 of 16 GiB memory",
-		`id="guest-k3s-1"`, "100 photos", "105 pihole", "300 a-clone", "/plan?do=drain&amp;host=pve1")
+		`id="guest-k3s-1"`, "100 photos", "105 pihole", "300 a-clone", "/plan?do=drain&amp;host=pve1", "1 ZFS pool and 1 kernel log")
 	wantNoTexts(t, page, "own-vm", "own-holder", "elsewhere", "k3s-2")
 }
 

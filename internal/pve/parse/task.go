@@ -76,6 +76,10 @@ type EndedTask struct {
 // EndedTasks parses /var/log/pve/tasks/index ("UPID ENDHEX STATUS"), and returns the VM tasks in
 // the order in which they ended.
 func EndedTasks(text []byte) []EndedTask {
+	return endedTasks(text, func(kind string) bool { return strings.HasPrefix(kind, "qm") || kind == BackupTask })
+}
+
+func endedTasks(text []byte, isWanted func(kind string) bool) []EndedTask {
 	var all []EndedTask
 	for line := range strings.Lines(string(text)) {
 		f := strings.SplitN(strings.TrimSpace(line), " ", 3)
@@ -84,7 +88,7 @@ func EndedTasks(text []byte) []EndedTask {
 		}
 		u, ok := ReadUPID(f[0])
 		end, err := strconv.ParseInt(f[1], 16, 64)
-		if ok && err == nil && (strings.HasPrefix(u.Type, "qm") || u.Type == BackupTask) {
+		if ok && err == nil && isWanted(u.Type) {
 			all = append(all, EndedTask{UPID: u, End: time.Unix(end, 0), Status: f[2]})
 		}
 	}
@@ -114,6 +118,25 @@ func LastStops(lists ...[]EndedTask) map[int32]EndedTask {
 				last[id] = t
 			case slices.Contains(startTasks, t.Type) && t.succeeded():
 				delete(last, id)
+			}
+		}
+	}
+	return last
+}
+
+// ContainerStops parses the task index, and returns when a task last stopped or restored each container. It omits a container
+// that a later task started.
+func ContainerStops(index []byte) map[int32]time.Time {
+	last := map[int32]time.Time{}
+	for _, t := range endedTasks(index, func(kind string) bool { return strings.HasPrefix(kind, "vz") }) {
+		for _, id := range t.VMIDs() {
+			switch t.Type {
+			case "vzstop", "vzshutdown", "vzsuspend", "vzrestore":
+				last[id] = t.End
+			case "vzstart", "vzresume", "vzreboot", "vzcreate":
+				if t.succeeded() {
+					delete(last, id)
+				}
 			}
 		}
 	}

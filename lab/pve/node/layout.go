@@ -56,7 +56,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	for _, step := range []func() error{
 		h.makeFolders, h.joinPmxcfs, h.MountPmxcfs, h.linkPrograms,
-		h.writeBridges, h.writeRelease, func() error { return h.WriteProc(time.Now()) },
+		h.writeBridges, h.writeRelease, h.installHardware, func() error { return h.WriteProc(time.Now()) },
 	} {
 		if err := step(); err != nil {
 			return nil, fmt.Errorf("lay out host %s: %w", cfg.Name, err)

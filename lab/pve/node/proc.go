@@ -84,7 +84,7 @@ func (h *Node) WriteProc(now time.Time) error {
 	for name, text := range map[string]string{
 		"meminfo": fmt.Sprintf("MemTotal:       %d kB\nMemFree:        %d kB\nMemAvailable:   %d kB\nBuffers:        0 kB\nCached:         0 kB\nSwapTotal:      0 kB\nSwapFree:       0 kB\n",
 			kib(total), kib(available), kib(available)),
-		"stat": stat.String(), "cpuinfo": cpuinfo.String(),
+		"stat": stat.String(), "cpuinfo": cpuinfo.String(), "diskstats": h.formatDiskStats(up),
 		"sys/kernel/random/boot_id": h.bootID() + "\n",
 
 		"loadavg": "0.12 0.10 0.08 1/321 4242\n",

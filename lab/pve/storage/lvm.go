@@ -32,7 +32,7 @@ func (v *Volume) logicalVolumeName() string { return v.Store.get("vgname") + "/"
 
 // Tools returns the programs of LVM, ZFS and QEMU that the lab simulates, by name.
 func (r *Storages) Tools() map[string]func([]string) error {
-	return map[string]func([]string) error{"lvs": r.lvs, "lvchange": r.lvchange, "zfs": r.zfs, "qemu-img": r.qemuImg}
+	return map[string]func([]string) error{"lvs": r.lvs, "lvchange": r.lvchange, "zfs": r.zfs, "zpool": r.zpool, "smartctl": r.smartctl, "qemu-img": r.qemuImg}
 }
 
 // lvchange activates or deactivates one volume.
