@@ -128,6 +128,7 @@ var faultKinds = []kind{
 	{name: "host-dies", commands: []string{"hosts remove"}, targets: func(s start) []string { return s.hostNames()[1:] }, lasts: true, begin: (*world).loseHost},
 	{name: "nas-off", targets: noTarget, lasts: true, begin: func(w *world, e event) { w.breakNAS(e, memorytest.NASOff) }},
 	{name: "nas-stalls", targets: noTarget, lasts: true, begin: func(w *world, e event) { w.breakNAS(e, memorytest.NASStalls) }},
+	{name: "pool-suspended", targets: start.hostNames, lasts: true, begin: (*world).suspendPool},
 	{name: "recover", commands: []string{"recover"}, targets: oneOf("new-records", "old-records", "no-records"), lasts: true, begin: (*world).recoverController},
 	{name: "new-kernel", targets: anyGuest, begin: func(w *world, e event) { w.offerKernel(e.target) }},
 	{name: "delete-file", targets: guestWithData, begin: (*world).deleteFile},

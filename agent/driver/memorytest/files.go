@@ -92,6 +92,7 @@ func (h *Host) formatFiles() map[string]string {
 	if h.site.NAS.State == NASOnline {
 		files["proc/mounts"] = fmt.Sprintf("%s:/backup %s nfs rw,addr=%[1]s 0 0\n", nasAddress, nasFolder)
 	}
+	h.addPoolFiles(files)
 	if c.name != "" {
 		files["etc/pve/corosync.conf"] = c.formatCorosync()
 	}

@@ -45,17 +45,18 @@ type Host struct {
 	// Unlisted has the storages that cannot be listed, with the reasons.
 	Unlisted map[string]string
 
-	site      *Site
-	cluster   *cluster
-	boots     int
-	booted    time.Time
-	starting  bool // the host is on, but has not started its VMs yet
-	usedBytes int64
-	tasks     []*task
-	histories map[int32]*history
-	dumping   *task             // holds the global lock of vzdump
-	dueJobs   map[string]bool   // by ID
-	files     map[string]string // the content of the files that change, as last written
+	site       *Site
+	cluster    *cluster
+	boots      int
+	poolFaults int
+	booted     time.Time
+	starting   bool // the host is on, but has not started its VMs yet
+	usedBytes  int64
+	tasks      []*task
+	histories  map[int32]*history
+	dumping    *task             // holds the global lock of vzdump
+	dueJobs    map[string]bool   // by ID
+	files      map[string]string // the content of the files that change, as last written
 }
 
 // cluster has what the nodes of a PVE cluster share in /etc/pve. A standalone host has one of its own, without a name.
