@@ -90,7 +90,7 @@ func NewService(cfg Config, fleet string, d driver.Full, log *slog.Logger) (*Ser
 	s.images = &vm.Images{Name: s.name, Driver: d, Host: s.host, Store: image.New(s.files), Releases: image.Releases(filepath.Join(cfg.State, "k3s")), Now: s.now}
 	s.fileLists = &filelist.Lists{Dir: filepath.Join(cfg.State, "file-lists"), Host: s.host, Run: s.runOverSSH, Locate: s.locateArchiveFile, Now: s.now, Log: log}
 	s.evidence = &evidence.Collector{Host: s.host, Guests: s.guests}
-	s.health = health.New(s.host, s.now)
+	s.health = health.New(s.host, cfg.State, s.now)
 	s.updater = osupdate.New(s.name, s.host, s.health, s.guests, s.now)
 	s.cluster = &cluster.Steps{
 		Fleet: fleet, Host: s.host, Guests: s.guests, Files: s.images.Store,

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs/blockdevice"
+	"google.golang.org/protobuf/proto"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
@@ -53,10 +55,13 @@ func (w *Watcher) readDisks(ctx context.Context) {
 	name := active[i]
 	d := w.disks.byName[name]
 	d.asked = w.now()
-	if verdict := w.askSmartctl(ctx, name); verdict != nil {
-		d.verdict = verdict
-	}
+	before := d.verdict
+	d.verdict = cmp.Or(w.askSmartctl(ctx, name), before)
 	w.disks.byName[name] = d
+
+	if !proto.Equal(before, d.verdict) {
+		w.saveVerdicts()
+	}
 }
 
 // findActiveDisks returns the disks that have read or written since the last round. It forgets the disks that are gone.
@@ -80,6 +85,8 @@ func (w *Watcher) findActiveDisks() (active []string) {
 		d, isKnown := w.disks.byName[s.DeviceName]
 		sectors := s.ReadSectors + s.WriteSectors
 		switch {
+		case w.disks.byName == nil: // the agent has just started
+			d.verdict = w.loadVerdict(s.DeviceName)
 		case sectors < d.sectors: // another disk has taken the name
 			d = disk{}
 		case sectors > d.sectors && isKnown && isRecent:

@@ -91,3 +91,27 @@ func TestDiskKeepsItsVerdictUntilItIsGone(t *testing.T) {
 		expect.Equal(t, "verdicts after another disk took the name", len(m.Report().GetDisks()), 0)
 	})
 }
+
+func TestVerdictOfAnIdleDiskOutlivesTheAgentAndFollowsItsDisk(t *testing.T) {
+	onMachine(t, func(t *testing.T, m *machine) {
+		failedAfterRestart := func() (names []string) {
+			m.startAgent()
+			m.watchFor(time.Minute)
+			for _, d := range m.Report().GetDisks() {
+				if d.GetFailed() {
+					names = append(names, d.GetDevice())
+				}
+			}
+			return names
+		}
+
+		m.write("sys/block/sda/device/wwid", "naa.1\n")
+		m.setAnswer("/dev/sda", fails)
+		m.watchFor(time.Minute, m.useDisks("sda"))
+		expect.DeepEqual(t, "after a restart", failedAfterRestart(), []string{"sda"})
+
+		m.write("sys/block/sda/device/wwid", "naa.2\n")
+		m.write("sys/block/sdz/device/wwid", "naa.1\n")
+		expect.DeepEqual(t, "after a reboot that has swapped the names", failedAfterRestart(), []string{"sdz"})
+	})
+}

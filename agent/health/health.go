@@ -1,5 +1,5 @@
-// Package health watches what a host's pools, disks, kernel and CPU say about themselves. It only reads, below the host's root, and
-// stores nothing. A reading that fails leaves the last verdict as it is. Package problem turns the verdicts into problems.
+// Package health watches what a host's pools, disks, kernel and CPU say about themselves. It only reads, below the host's root.
+// A reading that fails leaves the last verdict as it is. Package problem turns the verdicts into problems.
 package health
 
 import (
@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -25,8 +26,9 @@ const (
 
 // Watcher watches one host.
 type Watcher struct {
-	host *host.Host
-	now  func() time.Time
+	host         *host.Host
+	now          func() time.Time
+	verdictsFile string
 	// start runs a program of the host until it ends, and returns its output.
 	start func(ctx context.Context, path string, args []string) ([]byte, error)
 
@@ -41,8 +43,8 @@ type Watcher struct {
 }
 
 // New returns a Watcher. Its reports have only the pools' states unless Watch runs.
-func New(h *host.Host, now func() time.Time) *Watcher {
-	return &Watcher{host: h, now: now, start: startProgram}
+func New(h *host.Host, stateDir string, now func() time.Time) *Watcher {
+	return &Watcher{host: h, now: now, verdictsFile: filepath.Join(stateDir, "disk-verdicts.json"), start: startProgram}
 }
 
 // Watch reads the host until ctx ends.

@@ -32,12 +32,17 @@ func onMachine(t *testing.T, test func(*testing.T, *machine)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{t: t, root: t.TempDir(), answers: map[string]func() string{}}
-		m.Watcher = New(host.New(m.root), time.Now)
-		m.start = m.answer
+		m.startAgent()
 		m.write("sys/block/.keep", "")
-		t.Cleanup(m.kernel.close)
 		test(t, m)
 	})
+}
+
+// startAgent gives the machine a Watcher that knows only what is in files.
+func (m *machine) startAgent() {
+	m.Watcher = New(host.New(m.root), m.root, time.Now)
+	m.start = m.answer
+	m.t.Cleanup(m.kernel.close)
 }
 
 func (m *machine) answer(_ context.Context, path string, args []string) ([]byte, error) {
