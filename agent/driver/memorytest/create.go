@@ -6,8 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-
-	"github.com/google/uuid"
+	"uuid"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
@@ -231,7 +230,7 @@ func (t *task) cloneTemplate(template *VM, slot string, req *driverv1.CreateRequ
 
 	options := maps.Clone(template.config.Main.Keys)
 	maps.Copy(options, map[string]string{
-		"name": req.GetHardware().GetName(), "description": req.GetIdentity().GetMark(), "smbios1": "uuid=" + uuid.NewString(),
+		"name": req.GetHardware().GetName(), "description": req.GetIdentity().GetMark(), "smbios1": "uuid=" + uuid.New().String(),
 		"vmgenid": h.site.newGenerationID(),
 		slot:      withVolume(options[slot], id), "template": "", "lock": "",
 	})
