@@ -149,6 +149,9 @@ var ownerKinds = []kind{
 	{name: "owner-stops", targets: anyGuest, begin: onCurrentVM((*world).stopByHand)},
 	{name: "owner-migrates", targets: guestsWhere(func(s start, _ *entry) bool { return s.hosts == proxmoxCluster }), begin: onCurrentVM((*world).migrateByHand)},
 	{name: "owner-protects", targets: recentArchives, begin: onArchive(func(w *world, a *memorytest.Archive) {
+		if a.Protected { // see oracle.ProtectedByHomelab
+			a.Notes += " keep"
+		}
 		w.archives[a].Protect()
 		w.site.ProtectArchive(a)
 	})},

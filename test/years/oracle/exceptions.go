@@ -33,6 +33,8 @@ var (
 	EmergencyStop    = Exception{"reference/safety-checks.md", "**`guests stop`, a reset, a restore and `destroy` only warn,**"}
 	// ManualArchives lets the retention apply to a fourth archive of `backup create`.
 	ManualArchives = Exception{"guide/volumes.md", "A guest's newest three such archives are held for 14 days."}
+	// ProtectedByHomelab makes the owner change the notes of an archive that is protected already.
+	ProtectedByHomelab = Exception{"reference/volumes.md", "so change the notes to keep such an archive."}
 	// SmallLoss and AcceptedLoss let the retention apply to the last archive with deleted files.
 	SmallLoss    = Exception{"reference/volumes.md", "A loss is all files, more than half and at least 20 of them"}
 	AcceptedLoss = Exception{"reference/volumes.md", "The volume then has a loss only below half of the accepted totals"}
@@ -43,5 +45,5 @@ var (
 // Exceptions lists all exceptions.
 var Exceptions = []Exception{
 	StoppedOnPurpose, HealOff, ReportPolicy, Paused, LostVM, Recovered, NoRollback, RepairInProgress, MaintenanceWindow,
-	FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, SmallLoss, AcceptedLoss, SleepingNAS,
+	FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, ProtectedByHomelab, SmallLoss, AcceptedLoss, SleepingNAS,
 }
