@@ -16,7 +16,8 @@ const eventsPerHistory = 40
 // weights favour the events that take long or move data, and those that interrupt them. Any other kind has the weight 1.
 var weights = map[string]int{
 	"move": 8, "owner-destroys": 4, "host-dies": 3, "update": 5, "recreate": 2, "restart": 2, "pause": 2, "ctrl-c": 2, "kill-controller": 3,
-	"crash": 2, "nas-stalls": 2, "delete-file": 2, "wipe": 3, "owner-protects": 2, "doctor": 2, "apply": 3,
+	"crash": 2, "nas-stalls": 2, "delete-file": 2, "wipe": 3, "owner-protects": 2, "owner-runs": 4,
+	"doctor": 2, "apply": 3,
 }
 
 type dice struct{ *rand.Rand }
@@ -43,6 +44,9 @@ func drawHistory(seed uint64) history {
 		e := event{when: d.drawMoment(followsCommand, isHectic), kind: k.name, target: pick(d, k.targets(h.start)...)}
 		if k.lasts {
 			e.lasts = d.drawFaultTime(isHectic)
+		}
+		if n := len(h.events); n > 0 && e.when.change > 0 && slices.Contains(k.targets(h.start), h.events[n-1].target) && d.IntN(2) == 0 {
+			e.target = h.events[n-1].target // it meets the command before it on the same guest
 		}
 		if n := len(h.events); n > 0 && h.events[n-1].when.change > 0 && d.IntN(2) == 0 {
 			// The next command would often hide what an interruption has left behind.

@@ -147,6 +147,7 @@ var ownerKinds = []kind{
 	{name: "owner-backs-up", targets: anyGuest, begin: onCurrentVM(func(_ *world, v placedVM) { _ = v.host.BackUpVM(v.VM) })},
 	{name: "owner-starts", targets: anyGuest, begin: onCurrentVM((*world).startByHand)},
 	{name: "owner-stops", targets: anyGuest, begin: onCurrentVM((*world).stopByHand)},
+	{name: "owner-runs", targets: guestWithData, lasts: true, begin: (*world).runByHand},
 	{name: "owner-migrates", targets: guestsWhere(func(s start, _ *entry) bool { return s.hosts == proxmoxCluster }), begin: onCurrentVM((*world).migrateByHand)},
 	{name: "owner-protects", targets: recentArchives, begin: onArchive(func(w *world, a *memorytest.Archive) {
 		if a.Protected { // see oracle.ProtectedByHomelab
@@ -450,6 +451,14 @@ func (w *world) startByHand(v placedVM) {
 func (w *world) stopByHand(v placedVM) {
 	if v.State == memorytest.Running && v.host.StopVM(v.VM) == nil {
 		w.oracle.Excuse(w.entryOf(v.VM).name, oracle.StoppedOnPurpose)
+	}
+}
+
+// runByHand starts a guest that is off, and shuts it down again after the event's time.
+func (w *world) runByHand(e event) {
+	if !w.guestRuns(e.target) {
+		onCurrentVM((*world).startByHand)(w, e)
+		w.beginFault(e, func() { onCurrentVM((*world).stopByHand)(w, e) })
 	}
 }
 
