@@ -149,7 +149,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 	}
 
 	switch {
-	case err != nil || op == nil:
+	case err != nil:
+	case op == nil:
+		req.Options.Inspection.K3s = s.inspectNodesToAdopt(ctx, req.Spec)
 	case op.Maintains(op.Host):
 		err = s.addSpecsOnHost(ctx, &req)
 	case op.Kind == assess.OpAdopt:

@@ -240,3 +240,20 @@ func TestStatusSurvivesAVMWithoutASystemDisk(t *testing.T) {
 
 	expect.Equal(t, "selection", s.observe().GetSelection(), homelabv1.BackupSelection_BACKUP_SELECTION_NOT_SELECTED)
 }
+
+func TestJobNeitherGainsNorLosesAVMThatTheOwnerExcludes(t *testing.T) {
+	w := newJobWorld(t)
+	owners := &homelabv1.BackupJob{Id: "owner", All: true, Excluded: []int32{201}, Storage: plantest.BackupStorage}
+	w.host.BackupJobs = append(w.host.BackupJobs, owners)
+	w.setKey()
+	expect.Contains(t, w.apply(t), "one of your jobs excludes the VM")
+	expect.DeepEqual(t, "VMIDs", w.job().GetVmids(), []int32{200})
+
+	owners.Excluded = []int32{200, 201}
+	w.apply(t)
+	expect.DeepEqual(t, "VMIDs after the owner has excluded both", w.job().GetVmids(), []int32{200})
+
+	w.Spec.Guests["worker-1"].Own["backup"] = true
+	w.apply(t)
+	expect.DeepEqual(t, "VMIDs with backup: include", w.job().GetVmids(), []int32{200, 201})
+}

@@ -69,6 +69,9 @@ func (req Request) Next(p *homelabv1.Plan) (next Request, ok bool) {
 	next.Yes = false
 	next.AllPhases = false
 	next.Options.Escalate = false
+	if req.Options.Op == nil {
+		next.Options.Inspection.K3s = nil // only the plan that a person has seen adopts
+	}
 
 	switch restored := action.RestoredGuests(p); {
 	case action.MovesGuests(p):

@@ -15,6 +15,19 @@ import (
 	"github.com/homeiac/homelab/internal/spec"
 )
 
+// AwaitsAdoption reports whether the guest has no VM yet, and its entry names a VM without a marker.
+func (g *Guest) AwaitsAdoption() bool {
+	if g.Situation != Foreign || g.VM != nil || len(g.Renumbered) > 0 {
+		return false
+	}
+	return g.isAdoptedByApply(g.Host.VMs[int32(g.Want.VMID)])
+}
+
+func (g *Guest) isAdoptedByApply(vm *homelabv1.VirtualMachine) bool {
+	isNamed := g.SpecEntry != nil && g.SpecEntry.NamesVM(vm.GetVmid(), vm.GetMacs())
+	return isNamed && vm.GetMark() == "" && !g.HasLostMark(g.Host.Name, vm)
+}
+
 // appliesChange reports whether apply makes a change of an adopted VM's hardware. Only the keys in the guest's own entry
 // count, and a system disk only at scsi0.
 func (dr Drift) appliesChange(c *homelabv1.Change) bool {

@@ -184,8 +184,8 @@ func (dr Drift) Unmanaged() []string {
 		b, _ := dr.g.Host.Want.Bridge(nic.Network)
 		bridges = append(bridges, b)
 	}
-	if len(vm.GetBridges()) > 0 {
-		differs("bridges", strings.Join(vm.GetBridges(), " "), strings.Join(bridges, " "))
+	if have := vm.GetBridges(); len(have) > 0 {
+		differs("bridges", strings.Join(have[:min(len(have), len(bridges))], " "), strings.Join(bridges, " ")) // further interfaces are no drift
 	}
 
 	has := slices.Clone(vm.GetTags())

@@ -139,13 +139,21 @@ func (g *Guest) HasJoined() bool { return g.VM != nil && g.Record.Lifecycle().In
 // Adopted reports whether somebody else created the VM.
 func (g *Guest) Adopted() bool { return g.VM != nil && g.Owner.Ours && g.Owner.Generation == 0 }
 
-// Policy returns the guest's onUnhealthy. An adopted guest is only reported, unless its own entry sets the key.
+// Policy returns the guest's onUnhealthy. Of the defaults, only report applies to an adopted guest. Otherwise a node is repaired,
+// and another guest is reported.
 func (g *Guest) Policy() spec.Policy {
-	if g.Adopted() && !g.Want.Own["onUnhealthy"] {
-		return spec.PolicyReport
+	switch {
+	case !g.KeepsAdoptedSystem():
+		return g.Want.OnUnhealthy
+	case g.Want.K3s != nil && g.Want.OnUnhealthy != spec.PolicyReport:
+		return spec.PolicyRepair
 	}
-	return g.Want.OnUnhealthy
+	return spec.PolicyReport
 }
+
+// KeepsAdoptedSystem reports whether the guest is adopted, and its own entry sets no policy. Its system disk then has software
+// that the Spec lacks, and is replaced only if a person names the guest.
+func (g *Guest) KeepsAdoptedSystem() bool { return g.Adopted() && !g.Want.Own["onUnhealthy"] }
 
 // NotStopped is false only for a VM that is known to be stopped. A paused VM is not stopped.
 func (g *Guest) NotStopped() bool { return g.VM.GetPower() != homelabv1.Power_POWER_STOPPED }

@@ -207,6 +207,9 @@ func (st *State) CheckConflict(g *Guest) blocker.Reason {
 		}
 	}
 
+	if vm := g.Host.VMs[int32(g.Want.VMID)]; g.isAdoptedByApply(vm) {
+		return blocker.Refused(fmt.Sprintf("VM %d%s is not adopted yet", vm.GetVmid(), InBrackets(vm.GetName()))).With(remediation.Apply.To("to adopt it"))
+	}
 	if named := st.Fleet.Named[g.Name]; len(named) > 0 {
 		p := named[0]
 		return blocker.Refused(fmt.Sprintf("VM %d on %s has the same name, but is not this guest: %s", p.VM.GetVmid(), p.Host, p.WhyNotOurs())).With(

@@ -93,6 +93,10 @@ func decideGuest(p *planner, g *assess.Guest) need {
 		if reason := adoptOlderCopy(p, g); reason.Blocks() {
 			p.block(g, Reclaim, reason)
 		}
+	case adoptsNode(p, g):
+		if reason := adoptNode(p, g); reason.Blocks() {
+			p.block(g, Adopt, reason)
+		}
 	case g.Blocked.Blocks():
 		p.block(g, Nothing, g.Blocked)
 	case mayFitLater(g):

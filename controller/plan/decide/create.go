@@ -23,7 +23,8 @@ import (
 
 // createGuest creates the guest's VM or completes its creation, and starts it unless it is a standby.
 func createGuest(p *planner, g *assess.Guest) {
-	obstacle := cmp.Or(checkLostVMIsOff(p, g), checkEmptyVM(p, g), checkDatastore(p, g), checkJoinExisting(p, g), checkForeignServers(p, g), checkCreation(p, g))
+	obstacle := cmp.Or(checkNoClusterToAdopt(p, g), checkLostVMIsOff(p, g), checkEmptyVM(p, g), checkDatastore(p, g), checkJoinExisting(p, g),
+		checkForeignServers(p, g), checkCreation(p, g))
 	if obstacle.Blocks() {
 		p.block(g, Create, obstacle)
 		return

@@ -149,11 +149,15 @@ type planner struct {
 	runningAt           func() map[string][]string  // State.RunningAt
 	overlap             func() string               // State.ClusterOverlap
 	blockedHealthChecks func() []blockedHealthCheck // findBlockedHealthChecks
+	mayAdoptCluster     func() bool                 // no cluster is known, and a node awaits its adoption
 }
 
 func newPlanner(st *assess.State) *planner {
 	p := &planner{State: st, ledger: newLedger(st), capacity: st.Capacity(), runningAt: sync.OnceValue(st.RunningAt), overlap: sync.OnceValue(st.ClusterOverlap)}
 	p.blockedHealthChecks = sync.OnceValue(func() []blockedHealthCheck { return findBlockedHealthChecks(p) })
+	p.mayAdoptCluster = sync.OnceValue(func() bool {
+		return !st.ClusterExists && slices.ContainsFunc(st.Guests, (*assess.Guest).AwaitsAdoption)
+	})
 	p.checkSafety = func(d *Decision) blocker.Reason { return admitOutage(p, d) }
 	return p
 }

@@ -23,7 +23,8 @@ func joinNodes(p *planner, needs needs) {
 	if len(nodes) == 0 || p.Spec.K3s == nil {
 		return
 	}
-	if !fact.IsYes(p.Cluster.API) && slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return p.has(g, Reclaim) }) {
+	reclaimsServer := slices.ContainsFunc(p.servers, func(g *assess.Guest) bool { return p.has(g, Reclaim) })
+	if p.mayAdoptCluster() || (reclaimsServer && !fact.IsYes(p.Cluster.API)) {
 		return // the next plan can ask the cluster
 	}
 
@@ -61,7 +62,7 @@ func joinNodes(p *planner, needs needs) {
 
 	joinAll(p, slices.DeleteFunc(nodes, func(g *assess.Guest) bool {
 		rejoins := p.has(g, Recreate) && p.ClusterExists // as part of its recreation
-		handledByOtherRule := p.has(g, Rename, Reclaim) || needs[g.Name].follow != "" || needs[g.Name].newK3s
+		handledByOtherRule := p.has(g, Rename, Reclaim, Adopt) || needs[g.Name].follow != "" || needs[g.Name].newK3s
 		hasNoSystem := g.AwaitsSystemDisk() && !p.has(g, Recreate)
 		return rejoins || p.joins(g) || handledByOtherRule || hasNoSystem
 	}))

@@ -234,7 +234,7 @@ func finishRecreation(p *planner, guest string) {
 	decideApply(p)
 }
 
-// recreateGuest recreates a guest, whatever its health. With the policy report, its name must be confirmed.
+// recreateGuest recreates a guest, whatever its health. With the policy report or an adopted system, its name must be confirmed.
 func recreateGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if g.SpecEntry == nil {
 		return blocker.Refused("the guest is not in the Spec, so it cannot be recreated").With(remediation.Delete.To("to delete it", g.Name))
@@ -245,7 +245,7 @@ func recreateGuest(p *planner, g *assess.Guest) blocker.Reason {
 	if reason.Blocks() {
 		return reason
 	}
-	if g.Policy() == spec.PolicyReport {
+	if g.Policy() == spec.PolicyReport || g.KeepsAdoptedSystem() {
 		p.requireConfirmation(g.Name)
 	}
 	completeRecreation(p, addRecreation(p, g, l, soaking, Requested, requested))

@@ -20,8 +20,8 @@ import (
 )
 
 // A guest that a person stopped, that went down with its host, or that never was healthy is started. Otherwise its
-// policy (onUnhealthy) decides. A guest outside the cluster, and a node with volumes of pods, keeps its disk: it
-// is started or resumed, then reset, and recreated only by name. If only k3s is unhealthy, k3s is restarted first,
+// policy (onUnhealthy) decides. A guest outside the cluster, an adopted one, and a node with volumes of pods, keeps
+// its disk: it is started or resumed, then reset, and recreated only by name. If only k3s is unhealthy, k3s is restarted first,
 // then the VM is reset, and last it is recreated.
 
 // repair is the action to take for an unhealthy guest.
@@ -305,6 +305,8 @@ func whyKeepDisk(p *planner, g *assess.Guest) string {
 		return "the guest is not a cluster node"
 	case inSpec != nil && inSpec.K3s == nil: // the guest is still a node of the cluster
 		return "the guest is not a cluster node in the Spec"
+	case g.KeepsAdoptedSystem():
+		return "the VM is adopted, and its entry does not set onUnhealthy"
 	case awaitsCluster(p, g):
 		return "there is no cluster to rejoin yet"
 	case !p.ClusterExists:

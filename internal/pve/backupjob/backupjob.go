@@ -48,6 +48,11 @@ func Selects(job *homelabv1.BackupJob, vmid int32, node, pool string) bool {
 	return slices.Contains(job.GetVmids(), vmid)
 }
 
+// Excludes reports whether an enabled job names a VM as an exception.
+func Excludes(job *homelabv1.BackupJob, vmid int32) bool {
+	return !job.GetDisabled() && slices.Contains(job.GetExcluded(), vmid)
+}
+
 // Matches reports whether a job has the wanted values of the settings that homelab manages. A wanted job without VMIDs
 // matches only a missing job.
 func Matches(present, want *homelabv1.BackupJob) bool {
