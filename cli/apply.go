@@ -23,6 +23,7 @@ the stored Spec.
                       or has pod data on that disk, you must confirm it by name
   a lower count       deletes the guests with the highest numbers
   a removed guest     is deleted only with --prune; data disks are retained
+  an existing node    is adopted if its entry has its host, VMID and MAC address
   a new Spec name     gets its own cluster; to rename a Spec, write was: OLD
 
 --yes does not confirm deleting a guest, recreating a guest whose onUnhealthy is

@@ -37,11 +37,10 @@ joins them to one k3s cluster. If nothing differs, it changes nothing.
 
 Exit codes: 0 done or nothing to do, 1 failed, 2 (plan) there are steps, 3 partial:
 something was skipped, refused or failed, and something else was done or is healthy.`,
-		Example: `  hlctl init                        # create keys and a Spec, homelab.yaml
-  hlctl hosts add root@192.0.2.11   # install homelab on a host
-  hlctl plan                        # show what would change, and why
-  hlctl apply                       # make the changes
-  hlctl status                      # show hosts and guests, problems first`,
+		Example: `  hlctl init root@192.0.2.11   # install homelab, and write a Spec
+  hlctl plan                   # show what would change, and why
+  hlctl apply                  # make the changes
+  hlctl status                 # show hosts and guests, problems first`,
 	}
 
 	env.Groups = groups
@@ -55,7 +54,7 @@ something was skipped, refused or failed, and something else was done or is heal
 		validateCommand(env), planCommand(env), applyCommand(env), updateCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
 		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), selftestCommand(env), versionCommand(env),
 		backupCommand(env), specCommand(env), whyCommand(env), volumesCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
-		trust.Command(env), trust.TokenCommand(env), setup.Command(env), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
+		trust.Command(env), trust.TokenCommand(env), setup.Command(env, hosts.Install), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
 	)
 	for _, path := range listCommands {
 		list, _, _ := root.Find(strings.Fields(path))

@@ -14,7 +14,7 @@ import (
 
 func TestEveryCommandThatAsksHasADryRun(t *testing.T) {
 	// These need more than a controller's plan, and have their own tests, in cli/hosts and test/e2e too.
-	ownPlan := map[string]bool{"hosts remove": true, "k3s snapshot rm": true, "recover": true, "selftest": true, "volumes test": true}
+	ownPlan := map[string]bool{"hosts remove": true, "init": true, "k3s snapshot rm": true, "recover": true, "selftest": true, "volumes test": true}
 	r := newRig(t)
 	r.Planned = operationPlan("plan", step("destroy/pve1/k3s-1", "a reason"))
 	r.Planned.ByName = []string{"k3s-1"}

@@ -190,8 +190,8 @@ where the VM differs from the Spec. A node of the cluster is refused unless its 
 has the right k3s.role and k3s.name.
 
 hlctl import VMID writes the entry for the Spec. Later, apply changes an adopted VM only
-where its own entry differs, not where defaults differ. An unhealthy adopted VM is
-reported but not repaired, unless its entry sets onUnhealthy.
+where its own entry differs, not where defaults differ. Unless that entry sets
+onUnhealthy, an unhealthy node is only started or reset, and another VM only reported.
 
 If the VM's notes are replaced in Proxmox, the marker is lost. Run adopt again; the VM
 keeps its policy. adopt also restores access to a VM that was restored from a backup

@@ -122,6 +122,7 @@ var scenes = map[string]func(*clitest.Fake){
 	"import": func(f *clitest.Fake) {
 		f.Fleet = mixedStatus()
 		pve1 := f.Fleet.GetHosts()[0]
+		pve1.Observation.Bridges = []*homelabv1.Bridge{{Name: "vmbr0", Networks: []*homelabv1.HostNetwork{{Address: "127.9.1.1/24"}}}}
 		pve1.Observation.VmsKnown, pve1.Observation.Vms = yesFact(), []*homelabv1.VirtualMachine{{
 			Vmid: 117, Name: "media", Uuid: "u-117", Readable: yesFact(), Power: homelabv1.Power_POWER_RUNNING, Hardware: &homelabv1.Hardware{
 				Cpus: 2, MemoryBytes: 4 << 30, SystemDisk: &homelabv1.Disk{Slot: "scsi0", Storage: "local", SizeBytes: 32 << 30},

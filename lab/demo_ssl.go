@@ -11,7 +11,7 @@ import (
 
 // brokenCertificates reads the hosts through the API, then with each way in which the API breaks, then as root.
 func (d *demo) brokenCertificates(ctx context.Context) error {
-	made, err := d.call(ctx, "hl-lab", "qm", "--dir", d.dir, "pve2", "create", "117", "--name", "photos", "--scsi0", "local-zfs:8", "--net0", "virtio,bridge=vmbr0")
+	made, err := d.call(ctx, "hl-lab", "qm", "--dir", d.dir, "pve2", "create", "117", "--name", "photos", "--scsi0", "local-zfs:8", "--template", "1")
 	if err != nil || made.exit != 0 {
 		return errors.Join(err, made.unexpectedError())
 	}
@@ -26,7 +26,7 @@ func (d *demo) brokenCertificates(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if strings.Contains(said, "SSH") || !strings.Contains(want, "photos:") {
+	if strings.Contains(said, "SSH") || !strings.Contains(want, "protect: [117]") {
 		return fmt.Errorf("with a good certificate, init says:\n%s\nand writes:\n%s", said, want)
 	}
 

@@ -469,7 +469,7 @@ func nodesView(r k3s.Reading[[]k3s.Node]) *homelabv1.NodesView {
 			ready.Cause = homelabv1.Cause_CAUSE_OTHER
 		}
 		v.Nodes = append(v.Nodes, &homelabv1.Node{
-			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, Ready: ready, Version: n.Version,
+			Name: n.Name, Uid: n.UID, MachineId: n.MachineID, SystemUuid: n.SystemUUID, Ready: ready, Version: n.Version,
 			Server: n.Server, Address: n.InternalIP, EtcdName: n.EtcdName, Cordoned: n.Cordoned, OwnCordon: n.CordonedBy == k3s.FieldManager,
 			Labels: n.Labels, Taints: n.Taints, LabelsByHand: n.ManualLabels, Annotations: n.Annotations, SettingsYaml: n.Settings,
 		})

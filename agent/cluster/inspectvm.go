@@ -68,9 +68,22 @@ func (i *Inspector) inspectVM(ctx context.Context, vmid int32) (*homelabv1.K3SLo
 	if unit := p.ServerUnit; unit.Known && (!unitExists(unit.Value) || unit.Value == "failed") {
 		guestProbe.ServerActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
 	}
+	guestProbe.InterfaceAddresses = firstAddressesByMAC(p.Addresses.Value)
 	guestProbe.Nodes = nodesView(p.Nodes)
 	if p.Nodes.Known {
 		guestProbe.Nodes.KubeVips, _ = findKubeVIPs(ctx, sh, inspectVMTimeout) // a Spec without an endpoint is valid too
 	}
 	return guestProbe, nil
+}
+
+// firstAddressesByMAC returns the first IPv4 address of each interface. A virtual IP, with its single address, says nothing about the subnet.
+func firstAddressesByMAC(all []k3s.Address) map[string]string {
+	first := map[string]string{}
+	for _, a := range all {
+		isInSubnet := a.Prefix.Addr().Is4() && !a.Prefix.IsSingleIP() && !a.Prefix.Addr().IsLinkLocalUnicast()
+		if isInSubnet && a.MAC != "" && first[a.MAC] == "" {
+			first[a.MAC] = a.Prefix.String()
+		}
+	}
+	return first
 }

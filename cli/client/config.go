@@ -79,7 +79,7 @@ func (cl *Client) LoadContext() (Context, error) {
 	}
 	if errors.Is(err, fs.ErrNotExist) && cl.Config == "" {
 		return Context{}, fmt.Errorf("nothing is installed yet from this computer\n"+
-			"  to begin: hlctl init\n"+
+			"  to begin: hlctl init root@HOST\n"+
 			"  there is no client configuration %s\n"+
 			"  if you have one elsewhere, name it with --config FILE", path)
 	}

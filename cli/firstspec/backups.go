@@ -4,12 +4,14 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/homeiac/homelab/cli/discover"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/storagerule"
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // putBackups writes backups.storage if all hosts have a storage for backups on another machine, and otherwise a comment that shows the key.
+// Nodes that the owner backs up get no second nightly backup unasked.
 func (w *specText) putBackups(f *Found) {
 	var common, remote []*homelabv1.Storage
 	if hosts := f.List(); len(hosts) > 0 {
@@ -34,7 +36,12 @@ func (w *specText) putBackups(f *Found) {
 		note = "uncomment if its server is another machine"
 	}
 
-	w.commented = len(remote) == 0
+	job := f.ownersJob()
+	if job != "" {
+		note = "your job " + discover.Sanitize(job) + " backs up the nodes already"
+	}
+
+	w.commented = len(remote) == 0 || job != ""
 	w.put(0, true, "backups:", "nightly backups of all guests")
 	w.put(1, true, "storage: "+yamlString(name), note)
 	w.endSection()

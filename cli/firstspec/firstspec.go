@@ -23,6 +23,9 @@ import (
 // SchemaFile is the name of the JSON Schema beside a Spec. The Spec's first line points editors to it.
 const SchemaFile = "homelab.schema.json"
 
+// ManifestFolder is the folder beside the Spec of a new cluster whose manifests apply deploys.
+const ManifestFolder = "manifests"
+
 // pythonToolNameTemplate is the default template for the names of VMs in the earlier Python tool.
 const pythonToolNameTemplate = "k3s-vm-{node}"
 
@@ -107,7 +110,8 @@ type EnvHost struct {
 func (h EnvHost) key(name string) string { return name + "_" + strconv.Itoa(h.n) }
 
 // Make returns a first, short Spec. It sets what the .env file says, and what the hosts that were found do not make
-// clear. A line whose value only a person knows is commented out, with a note on what to fill in.
+// clear. A line whose value only a person knows is commented out, with a note on what to fill in. For a running
+// cluster, Complete adds the networks and the guests.
 func Make(fleet string, d *Dotenv, f *Found) []byte {
 	w := &specText{}
 	fmt.Fprintf(w, `# yaml-language-server: $schema=%s
@@ -121,14 +125,22 @@ name: %s
 
 	w.putProtectedVMIDs(f)
 	hosts, odd := d.Hosts()
-	networks := w.putNetworks(d, hosts, f)
+	if f.isObserved() {
+		hosts = f.inFleet(d, hosts)
+	}
+	networks := 1
+	if !f.hasNodes() {
+		networks = w.putNetworks(d, hosts, f)
+	}
 	w.putHosts(d, hosts, odd, f)
 	user := w.putDefaults(d, w.putImages(d), networks)
 	w.putHeal(d)
 	w.putBackups(f)
-	w.putK3s(fleet, d, hosts, f)
-	w.putGuests(d, hosts, f)
-	w.putExistingCluster(d, user, f)
+	if !f.hasNodes() {
+		w.putK3s(fleet, d, hosts, f)
+		w.putGuests(d, hosts, f)
+		w.putExistingCluster(d, user, f)
+	}
 	return []byte(strings.TrimRight(w.String(), "\n") + "\n")
 }
 
@@ -176,9 +188,14 @@ func (w *specText) putHosts(d *Dotenv, hosts []EnvHost, odd []string, f *Found) 
 		return
 	}
 
-	w.commented = len(hosts) == 0 && !slices.ContainsFunc(f.List(), func(h *Host) bool {
-		return len(f.unclearBridges(h))+len(h.unclearStorages(d, nil)) > 0
+	needsKeys := slices.ContainsFunc(f.List(), func(h *Host) bool {
+		return len(f.unclearBridges(h))+len(f.unclearStorages(h, d, envOf(hosts, h.Name))) > 0
 	})
+	if f.isObserved() && !needsKeys {
+		return
+	}
+
+	w.commented = len(hosts) == 0 && !needsKeys
 	w.put(0, true, "hosts:", "without this section, the Spec uses all hosts of the fleet")
 	for _, h := range f.List() {
 		w.putFoundHost(f, h, d, envOf(hosts, h.Name))
@@ -339,8 +356,10 @@ func (w *specText) putHeal(d *Dotenv) {
 	w.endSection()
 }
 
+// startsCluster reports whether the Spec describes a new cluster. Without the host agents, a .env file or an answer on the port of
+// the Kubernetes API may mean that a cluster runs.
 func startsCluster(d *Dotenv, hosts []EnvHost, f *Found) bool {
-	return len(hosts) == 0 && d.Values["K3S_EXISTING_NODE_IP"] == "" && !f.mayHaveCluster()
+	return f.isObserved() || (len(hosts) == 0 && d.Values["K3S_EXISTING_NODE_IP"] == "" && len(f.kubeAPIAnswers()) == 0)
 }
 
 // putK3s writes the section k3s for a new cluster. The Nodes of an existing cluster may have a region already.
@@ -350,37 +369,30 @@ func (w *specText) putK3s(fleet string, d *Dotenv, hosts []EnvHost, f *Found) {
 	}
 	w.put(0, true, "k3s:", "")
 	w.put(1, true, "region: "+yamlString(fleet), "each host is a zone, so pods can spread by host")
-	w.put(1, false, "manifests: [hello.yaml]", "files or folders that apply deploys")
+	w.put(1, f.isObserved(), "manifests: ["+ManifestFolder+"]", "files or folders that apply deploys")
 	w.endSection()
 }
 
-// putGuests writes a cluster, and the VMs that were found as comments. If there may be a cluster already, the whole section is
-// commented out.
+// putGuests writes a new cluster. If there may be a cluster already, the section is only a proposal.
 func (w *specText) putGuests(d *Dotenv, hosts []EnvHost, f *Found) {
-	before := w.String()
 	w.commented = !startsCluster(d, hosts, f)
+	if w.commented {
+		w.WriteString("# If k3s runs already, add its nodes with: hlctl import --all --write\n")
+	}
+
 	w.put(0, true, "guests:", "")
-	seen := w.putEnvGuests(d, hosts, f)
+	w.putEnvGuests(d, hosts, f)
 	if len(hosts) == 0 {
 		w.putNewCluster(d, f.List())
-		seen["server"] = true
-		seen["worker"] = true
 	}
-
-	if w.commented { // the user may uncomment these guests too, so no VM may get their names
-		before += "guests:\n"
-		for _, name := range slices.Sorted(maps.Keys(seen)) {
-			before += "  " + yamlString(name) + ": {}\n"
-		}
-	} else {
-		before = w.String()
+	if f.mayHaveHiddenGuests() {
+		w.putNested(1, "the API token cannot see all VMs, so more VMs and addresses may be in use")
 	}
-	w.putFoundGuests(f, before)
 	w.endSection()
 }
 
-// putEnvGuests writes a guest for each host of the .env file, and returns their names.
-func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string]bool {
+// putEnvGuests writes a guest for each host of the .env file, unless a VM has its name.
+func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) {
 	there := map[string]bool{}
 	for _, h := range f.List() {
 		for _, vm := range h.GetVms() {
@@ -405,7 +417,7 @@ func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string
 		}
 		d.recordUse("VM_NAME_TEMPLATE", note == "VM_NAME_TEMPLATE")
 		if there[name] {
-			continue // putFoundGuests lists the VM for adoption
+			continue
 		}
 
 		seen[name] = true
@@ -417,7 +429,6 @@ func (w *specText) putEnvGuests(d *Dotenv, hosts []EnvHost, f *Found) map[string
 		}
 		w.put(2, true, "k3s: {role: server}", "")
 	}
-	return seen
 }
 
 // putCPUsAndMemory writes a guest's CPUs and memory, as absolute numbers if the host was inspected.
@@ -486,7 +497,7 @@ func envPercent(d *Dotenv, key, of string) (share percent, note string) {
 func (w *specText) putExistingCluster(d *Dotenv, user string, f *Found) {
 	text := d.Values["K3S_EXISTING_NODE_IP"]
 	answers := f.kubeAPIAnswers()
-	if text == "" && len(answers) == 0 {
+	if f.isObserved() || (text == "" && len(answers) == 0) {
 		return
 	}
 

@@ -14,10 +14,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/human"
 )
 
-// Found is the result of init --from-hosts or --from-api. It is nil without them.
+// Found is what init has read from the hosts. It is nil if init has read none.
 type Found struct {
 	Hosts   []*Host
 	Answers []discover.Answer // on the port of the Kubernetes API
+	// Observed is nil unless the host agents have looked into the VMs.
+	Observed *Observed
 
 	networks []foundNetwork
 }
@@ -59,15 +61,6 @@ func (f *Found) kubeAPIAnswers() []discover.Answer {
 	return f.Answers
 }
 
-// mayHaveCluster reports whether a VM looks like a node, or answers like a server. f may be nil.
-func (f *Found) mayHaveCluster() bool {
-	return len(f.kubeAPIAnswers()) > 0 || slices.ContainsFunc(f.List(), func(h *Host) bool {
-		return slices.ContainsFunc(h.GetVms(), func(vm *homelabv1.VirtualMachine) bool {
-			return !vm.GetTemplate() && looksLikeK3s.MatchString(vm.GetName())
-		})
-	})
-}
-
 // envOf returns the .env file's entry for a host, or nil.
 func envOf(env []EnvHost, name string) *EnvHost {
 	if i := slices.IndexFunc(env, func(e EnvHost) bool { return e.Name == name }); i >= 0 {
@@ -92,7 +85,7 @@ func (w *specText) putFoundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
 	}
 	w.put(1, true, yamlString(h.Name)+":", note)
 	w.putHostKeys("bridges", f.unclearBridges(h))
-	w.putHostKeys("storage", h.unclearStorages(d, e))
+	w.putHostKeys("storage", f.unclearStorages(h, d, e))
 	for _, text := range slices.Concat(f.bridgeRemarks(h, e), h.storageRemarks(), h.Warnings) {
 		w.putNested(2, text)
 	}
@@ -100,6 +93,10 @@ func (w *specText) putFoundHost(f *Found, h *Host, d *Dotenv, e *EnvHost) {
 
 // putOtherNodes mentions the nodes of the hosts' Proxmox clusters that were not inspected.
 func (w *specText) putOtherNodes(f *Found) {
+	if f.isObserved() {
+		return // init has named them
+	}
+
 	told := map[string]bool{}
 	for _, h := range f.List() {
 		for _, n := range h.Others {

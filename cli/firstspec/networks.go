@@ -21,12 +21,13 @@ type foundNetwork struct {
 	vlan     int
 	note     string
 	bridges  map[string]string // by host
-	explicit bool              // set in the Spec, because it is the first network, or a VM or the .env file uses it
+	explicit bool              // set in the Spec, because it is the first network, or the .env file uses it
 }
 
 // arrangeNetworks collects, sorts and names the networks. The first network is the guests' main one. The order of the NICs
-// in the .env file decides first, and then the number of hosts in a network.
+// in the .env file decides first, then the number of hosts in a network, and then where hlctl has reached them.
 func (f *Found) arrangeNetworks(d *Dotenv, env []EnvHost) {
+	f.networks = nil
 	at := func(subnet netip.Prefix, vlan int) *foundNetwork {
 		for i := range f.networks {
 			if n := &f.networks[i]; n.subnet == subnet && n.vlan == vlan {
@@ -85,10 +86,14 @@ func (f *Found) arrangeNetworks(d *Dotenv, env []EnvHost) {
 		}
 		return 0
 	}
+	isReached := func(n foundNetwork) bool {
+		return slices.ContainsFunc(f.Hosts, func(h *Host) bool { return n.subnet.Contains(h.Address) })
+	}
 	slices.SortStableFunc(f.networks, func(a, b foundNetwork) int {
 		return cmp.Or(
 			cmp.Compare(first(a), first(b)),
 			cmp.Compare(len(b.bridges), len(a.bridges)),
+			cmp.Compare(without(!isReached(a)), without(!isReached(b))),
 			cmp.Compare(without(!a.gateway.IsValid()), without(!b.gateway.IsValid())),
 			cmp.Compare(a.vlan, b.vlan),
 			a.subnet.Addr().Compare(b.subnet.Addr()),
@@ -119,16 +124,6 @@ func (f *Found) assignEnvBridges(n *foundNetwork, env []EnvHost, bare map[string
 	}
 }
 
-// network returns the network of a guest's NIC on a host, or nil if it is unknown.
-func (f *Found) network(host string, nic *homelabv1.Nic) *foundNetwork {
-	for i := range f.networks {
-		if n := &f.networks[i]; n.subnet.IsValid() && n.bridges[host] == nic.GetBridge() && nic.GetBridge() != "" && n.vlan == int(nic.GetVlan()) {
-			return n
-		}
-	}
-	return nil
-}
-
 // nicIndex returns the position of a bridge in NETWORK_IFACES_n, or a large number if it is not listed.
 func (h *Host) nicIndex(env []EnvHost, bridge string) int {
 	for _, e := range env {
@@ -147,19 +142,9 @@ func (f *Found) hasSingleDefaultRoute() bool {
 
 // markExplicitNetworks marks the networks that the Spec needs, and counts them. nics is how many the .env file gives a guest.
 func (f *Found) markExplicitNetworks(nics int) (explicit int) {
-	for _, h := range f.Hosts {
-		for _, vm := range h.GetVms() {
-			for _, nic := range vm.GetHardware().GetNics() {
-				if n := f.network(h.Name, nic); n != nil && !vm.GetTemplate() {
-					n.explicit = true
-				}
-			}
-		}
-	}
-
 	for i := range f.networks {
 		n := &f.networks[i]
-		if forNewGuests := n.subnet.IsValid() && i < nics; n.explicit || forNewGuests {
+		if n.subnet.IsValid() && i < nics {
 			n.explicit = true
 			explicit++
 		}
@@ -191,7 +176,7 @@ func (f *Found) unclearBridges(h *Host) (keys []hostKey) {
 
 // bridgeRemarks names the bridges that a host lacks.
 func (f *Found) bridgeRemarks(h *Host, e *EnvHost) (remarks []string) {
-	if h.Hidden.Bridges {
+	if h.Hidden.Bridges || f.hasNodes() {
 		return nil
 	}
 	if len(f.networks) == 0 || !f.networks[0].explicit || f.networks[0].bridges[h.Name] == "" {
@@ -218,13 +203,18 @@ func (n foundNetwork) keys() []string {
 }
 
 // putLAN writes the guests' network. Nobody but its owner knows which addresses a DHCP server leaves free.
-func (w *specText) putLAN(n foundNetwork, fromHosts bool) {
+func (w *specText) putLAN(n foundNetwork, fromHosts bool, addresses string) {
 	w.put(1, true, "lan:", n.note)
 	if !fromHosts {
 		for _, key := range n.keys() {
 			w.put(2, true, key, "")
 		}
 	}
+	if addresses != "" {
+		w.put(2, true, "range: "+yamlString(addresses), "for the guests; outside the DHCP range")
+		return
+	}
+
 	within := ""
 	if n.subnet.IsValid() {
 		within = " of " + n.subnet.String()
@@ -276,11 +266,11 @@ func (w *specText) putNetworks(d *Dotenv, hosts []EnvHost, f *Found) (explicit i
 		lan := f.networks[0]
 		lan.note = cmp.Or(lan.note, lan.bridgesText())
 		others = f.networks[1:]
-		w.putLAN(lan, f.hasSingleDefaultRoute())
+		w.putLAN(lan, f.hasSingleDefaultRoute(), f.observed().Range)
 	case subnet.IsValid():
-		w.putLAN(foundNetwork{subnet: subnet, gateway: gateway, note: "CLOUD_IP_CONFIG"}, false)
+		w.putLAN(foundNetwork{subnet: subnet, gateway: gateway, note: "CLOUD_IP_CONFIG"}, false, f.observed().Range)
 	default:
-		w.putLAN(foundNetwork{}, true)
+		w.putLAN(foundNetwork{}, true, f.observed().Range)
 	}
 
 	for _, n := range others {

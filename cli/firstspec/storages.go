@@ -2,6 +2,7 @@ package firstspec
 
 import (
 	"fmt"
+	"slices"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
@@ -10,8 +11,8 @@ import (
 )
 
 // unclearStorages returns the storages that the controller would not choose by itself: another one that the .env file
-// names, or the roomiest of several candidates.
-func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
+// names, or of several candidates the one with the nodes' system disks, else the roomiest.
+func (f *Found) unclearStorages(h *Host, d *Dotenv, e *EnvHost) (keys []hostKey) {
 	for _, kind := range []struct {
 		name, env  string
 		suitable   func(*homelabv1.Storage) bool
@@ -21,6 +22,9 @@ func (h *Host) unclearStorages(d *Dotenv, e *EnvHost) (keys []hostKey) {
 		{name: "images", env: "STORAGE", suitable: storagerule.IsFolder, candidates: storagerule.ForImages(h.Observation)},
 	} {
 		chosen := storagerule.WithMostFreeSpace(kind.candidates)
+		if i := slices.IndexFunc(kind.candidates, f.hasNodeOn(h)); i >= 0 && kind.name == "disks" {
+			chosen = kind.candidates[i]
+		}
 		from := ""
 		for _, s := range h.GetStorages() {
 			named := e != nil && d.Values[e.key(kind.env)] == s.GetName()

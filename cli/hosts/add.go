@@ -48,8 +48,12 @@ type hostsAdd struct {
 	connectErr error              // why no controller answers
 }
 
+func newHostsAdd(env *command.Env) *hostsAdd {
+	return &hostsAdd{env: env, timeout: onlineTimeout, poll: onlinePoll, port: client.ControllerPort}
+}
+
 func hostsAddCommand(env *command.Env) *cobra.Command {
-	o := &hostsAdd{env: env, timeout: onlineTimeout, poll: onlinePoll, port: client.ControllerPort}
+	o := newHostsAdd(env)
 	cmd := &cobra.Command{
 		Use: "add root@HOST...", Short: "Install and start the host agent over SSH", Args: cobra.MinimumNArgs(1),
 		Long: `add installs homelab on hosts. Add the controller's host first: the controller is set up
@@ -123,7 +127,23 @@ type addedStepDoc struct {
 	Seconds float64 `json:"seconds"`
 }
 
-func (o *hostsAdd) run(ctx context.Context, targets []string) error {
+// Install does the work of hosts add for one host, for hlctl init. It prints the steps, but no JSON.
+func Install(ctx context.Context, env *command.Env, target string, login command.SSHFlags) error {
+	o := newHostsAdd(env)
+	o.ssh = login
+	if err := o.begin(ctx, []string{target}); err != nil {
+		return err
+	}
+	defer o.disconnect()
+
+	h := &addedHost{hostsAdd: o, target: target, began: env.Now()}
+	err := h.add(ctx)
+	h.reportResult(err)
+	return err
+}
+
+// begin checks the arguments, and connects to a controller if one answers.
+func (o *hostsAdd) begin(ctx context.Context, targets []string) error {
 	if err := o.checkArgs(targets); err != nil {
 		return err
 	}
@@ -134,14 +154,20 @@ func (o *hostsAdd) run(ctx context.Context, targets []string) error {
 	}
 	o.context = c
 	o.fleet = creds.Identity().Fleet
-	if err := o.connect(ctx); err != nil {
+	return o.connect(ctx)
+}
+
+func (o *hostsAdd) disconnect() {
+	if o.conn != nil {
+		o.conn.Close()
+	}
+}
+
+func (o *hostsAdd) run(ctx context.Context, targets []string) error {
+	if err := o.begin(ctx, targets); err != nil {
 		return err
 	}
-	defer func() {
-		if o.conn != nil {
-			o.conn.Close()
-		}
-	}()
+	defer o.disconnect()
 
 	docs := []addedDoc{}
 	var wrong []error

@@ -39,7 +39,7 @@ func newHostsRig(t *testing.T) *hostsRig {
 func (r *hostsRig) initFleet() {
 	r.T.Helper()
 	env := r.Env(strings.NewReader(""), io.Discard, os.Stderr)
-	code := env.Run(context.Background(), clitest.Root(env, setup.Command(env)),
+	code := env.Run(context.Background(), clitest.Root(env, setup.Command(env, Install)),
 		[]string{"--config", r.Path("begun/hlctl.yaml"), "init", "homelab", "--controller", "c1@127.0.0.1", "--out", r.Path("begun.yaml")})
 	if code != 0 {
 		r.T.Fatal("hlctl init failed")

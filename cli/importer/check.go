@@ -10,19 +10,26 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/spec"
+	"github.com/homeiac/homelab/internal/text/human"
 )
 
 // validateEntries validates the new entries with the Spec's own parser. It removes from a guest's entry each optional setting
-// that the parser refuses, and adds a note.
+// that the parser refuses, and adds a note. It skips a new guest for any other fault.
 func (im *Import) validateEntries() {
 	for changed := true; changed; {
 		changed = false
-		text, err := yaml.Marshal(mergeMappings(im.file.root, im.adds))
+		adds := *im.adds
+		adds.Content = slices.Clone(adds.Content)
+		pruneEmptyMappings(&adds)
+		text, err := yaml.Marshal(mergeMappings(im.file.root, &adds))
 		if err != nil {
 			return // cannot happen: all parts are valid YAML nodes
 		}
 
 		sp, faults := spec.Parse(im.file.Name, text)
+		for _, g := range im.Guests {
+			g.fault = ""
+		}
 		for _, f := range faults {
 			for _, g := range im.Guests {
 				if rest, ok := strings.CutPrefix(f.Path, "guests."+g.Name); ok && (rest == "" || rest[0] == '.') {
@@ -31,7 +38,9 @@ func (im *Import) validateEntries() {
 			}
 		}
 
-		im.hasFaults = len(faults) > 0 || im.lacksSubnet
+		changed = changed || im.skipRefusedGuest()
+
+		im.hasFaults = len(faults) > 0
 		if !im.hasFaults {
 			for _, g := range im.Guests {
 				changed = g.matchVM(sp) || changed
@@ -40,21 +49,33 @@ func (im *Import) validateEntries() {
 	}
 }
 
+// skipRefusedGuest removes the first new guest that has a fault, and reports whether there was one.
+func (im *Import) skipRefusedGuest() bool {
+	i := slices.IndexFunc(im.Guests, func(g *Guest) bool { return g.fault != "" && g.earlier == nil })
+	if i < 0 {
+		return false
+	}
+
+	g := im.Guests[i]
+	im.skip(g.VM, g.fault)
+	guests := valueOfKey(im.adds, "guests")
+	at := keyIndex(guests, g.Name)
+	guests.Content = slices.Delete(guests.Content, at, at+2)
+	im.Guests = slices.Delete(im.Guests, i, i+1)
+	return true
+}
+
 // optionalSettingPath matches the paths of the settings that a guest can do without.
 var optionalSettingPath = regexp.MustCompile(`^(firmware|machine|pci|usb|hookscript|startup|tags|pool|options|k3s|user|sshKeys|cloudInit)\b|\.(ip|mac|mount|options\.[^.]+)$`)
 
 // otherLine matches a reference to a line of the trial Spec, which the user never sees.
 var otherLine = regexp.MustCompile(strings.Replace(regexp.QuoteMeta(spec.LineReference), "%d", `\d+`, 1))
 
-// dropRefusedSetting removes a refused setting if it is optional, and reports whether it did. It adds a note in both cases.
+// dropRefusedSetting removes a refused setting if it is optional, and reports whether it did. Any other setting is the guest's fault.
 func (g *Guest) dropRefusedSetting(path, why string) bool {
 	why = otherLine.ReplaceAllString(why, "")
-	if path == "" {
-		g.note("to do: %s", why)
-		return false
-	}
 	if !optionalSettingPath.MatchString(path) {
-		g.note("to do: %s: %s", path, why)
+		g.fault = human.Join(": ", path, why)
 		return false
 	}
 
@@ -104,6 +125,8 @@ func removePath(n *yaml.Node, path []string) string {
 func (g *Guest) matchVM(sp *spec.Spec) bool {
 	want := sp.Guests[g.Name]
 	hw := g.VM.GetHardware()
+	g.adoptedByApply = want.NamesVM(g.VM.GetVmid(), g.VM.GetMacs())
+
 	changed := false
 	for _, one := range []struct {
 		key        string

@@ -11,6 +11,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
@@ -30,7 +31,7 @@ func (g *Guest) note(format string, args ...any) {
 var loginKeys = map[string]string{"ciuser": "user", "sshkeys": "sshKeys"}
 
 // putSettings puts each setting of the VM under its key.
-func (g *Guest) putSettings(n *names) {
+func (g *Guest) putSettings(s *site) {
 	hw := g.VM.GetHardware()
 	if name := g.VM.GetName(); name != g.Name {
 		g.note("the VM's name in Proxmox is %q", name)
@@ -40,8 +41,8 @@ func (g *Guest) putSettings(n *names) {
 	g.put("vmid", scalarNode(g.VM.GetVmid()))
 	g.put("cpus", scalarNode(hw.GetCpus()))
 	g.put("memory", stringNode(spec.FormatSize(hw.GetMemoryBytes())))
-	g.putDisks(n)
-	g.putNICs(n)
+	g.putDisks(s)
+	g.putNICs(s)
 	g.writeSystem()
 
 	if hw.GetFirmware() == homelabv1.Firmware_FIRMWARE_OVMF {
@@ -95,14 +96,21 @@ func (g *Guest) putLifecycle() {
 	if g.VM.GetPower() == homelabv1.Power_POWER_STOPPED {
 		g.put("state", stringNode(string(spec.StateStopped)))
 	}
-	if g.VM.Role == homelabv1.Role_ROLE_UNSPECIFIED {
-		g.put("onUnhealthy", stringNode(string(spec.PolicyReport)))
-		if g.VM.Node != "" && g.installation() == nil {
-			g.note("node %s has this VM's address; if they are the same machine, add k3s: {role: server} or {role: agent}", g.VM.Node)
-		}
-		return
+
+	policy := g.VM.Policy
+	if !g.VM.isNode {
+		policy = spec.PolicyReport
 	}
-	g.putRole(g.VM.Role, g.VM.Node)
+	if policy != "" {
+		g.put("onUnhealthy", stringNode(string(policy)))
+	}
+
+	switch {
+	case g.VM.Role != homelabv1.Role_ROLE_UNSPECIFIED:
+		g.putRole(g.VM.Role, g.VM.Node)
+	case g.VM.Node != "" && g.installation() == nil:
+		g.note("node %s has this VM's address; if they are the same machine, add k3s: {role: server} or {role: agent}", g.VM.Node)
+	}
 }
 
 func (g *Guest) putRole(role homelabv1.Role, node string) {
@@ -115,7 +123,7 @@ func (g *Guest) putRole(role homelabv1.Role, node string) {
 }
 
 // putDisks writes the system disk and the data disks. A Spec allows only SCSI slots.
-func (g *Guest) putDisks(n *names) {
+func (g *Guest) putDisks(s *site) {
 	hw := g.VM.GetHardware()
 	system := diskslot.SystemDiskOf(hw)
 	if system == nil {
@@ -123,7 +131,7 @@ func (g *Guest) putDisks(n *names) {
 		return
 	}
 	g.putSystemDisk(system)
-	if usual := n.diskStorage(g.VM.Host); usual != "" && usual != system.GetStorage() {
+	if usual := s.diskStorage(g.VM.Host); usual != "" && usual != system.GetStorage() {
 		g.note("the system disk is on %s; if the guest is recreated, the new disk will be on %s", system.GetStorage(), usual)
 	}
 
@@ -137,7 +145,7 @@ func (g *Guest) putDisks(n *names) {
 
 		disk := withFlowStyle(mappingNode())
 		setKey(disk, "slot", stringNode(d.GetSlot()))
-		setKey(disk, "storage", stringNode(n.storageName(g.VM.Host, d.GetStorage())))
+		setKey(disk, "storage", stringNode(s.storageName(g.VM.Host, d.GetStorage())))
 		setKey(disk, "size", stringNode(spec.FormatSize(specSize(d.GetSizeBytes()))))
 		if o := optionsNode(d.GetOptions()); o != nil {
 			setKey(disk, "options", o)
@@ -200,19 +208,26 @@ func specSize(bytes int64) int64 {
 // network's range, also of one that is filled in later.
 const dhcp = "dhcp"
 
-func (g *Guest) putNICs(n *names) {
+// putNICs writes the interfaces up to the first that cannot be managed, because those of the Spec count by position. A later interface
+// without an address is such a one: homelab would wait for its address for ever.
+func (g *Guest) putNICs(s *site) {
 	all := sequenceNode()
 	for i, nic := range g.VM.GetHardware().GetNics() {
+		seg, isKnown := s.segmentOf(g.VM, nic)
 		if nic.GetBridge() == "" {
 			g.note("net%d has no bridge, so it and the interfaces after it are not managed", i)
-			break // the Spec's interfaces count by position
+			break
+		}
+		if !isKnown || (i > 0 && !g.VM.usesInterface(nic, seg)) {
+			g.note("net%d has no known address, so it and the interfaces after it are not managed", i)
+			break
 		}
 		if nic.GetMtu() == spec.BridgeMTU {
 			g.note("net%d keeps mtu=1, the MTU of its bridge", i)
 		}
 
 		one := withFlowStyle(mappingNode())
-		network := n.networkName(g.VM, nic)
+		network := s.connect(g.VM, nic, seg).name
 		g.network = cmp.Or(g.network, network)
 		setKey(one, "network", stringNode(network))
 		setKey(one, "ip", stringNode(cmp.Or(nic.GetAddress(), dhcp)))
@@ -231,6 +246,16 @@ func (g *Guest) putNICs(n *names) {
 		return
 	}
 	g.put("networks", all)
+}
+
+// usesInterface reports whether an interface after the first has an address. homelab has configured all interfaces of its own VMs.
+func (vm VM) usesInterface(nic *homelabv1.Nic, seg segment) bool {
+	if _, hasAddress := vm.attachment(nic); hasAddress || vm.wasCreatedByHomelab() {
+		return true
+	}
+	first := vm.GetHardware().GetNics()[0]
+	isLikeFirst := nic.GetBridge() == first.GetBridge() && nic.GetVlan() == first.GetVlan()
+	return !fact.IsYes(vm.K3s.GetLooked()) && !isLikeFirst && vm.hasAddressIn(seg.subnet)
 }
 
 func (g *Guest) putStartup(s *homelabv1.Startup) {

@@ -231,7 +231,7 @@ func TestImportExplainsUnsupportedSettingsInComments(t *testing.T) {
 		"\n  old-box:\n",
 		"options: {protection: 1}",
 		"state: stopped",
-		"lan: {subnet: 198.51.100.0/24}",
+		"net-198-51-100-0: {subnet: 198.51.100.0/24}",
 	} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not said", part)
@@ -247,7 +247,7 @@ func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 	file.Spec, _ = spec.Parse(file.Name, file.Text)
 	vm := mediaVM()
 	vm.Hardware.Nics[1].Vlan = 40
-	vm.Hardware.Nics[1].Address = ""
+	vm.Hardware.Nics[1].Address = "198.51.100.9/24"
 
 	vms, _, err := ChooseVMs(FleetInventory(status(vm)), file.Spec, 117, "")
 	if err != nil {
@@ -262,17 +262,13 @@ func TestImportNamesTheKeysThatTheSpecLacks(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Text: %v", err)
 	}
-	if !im.HasFaults() {
-		t.Error("Open = false, want true")
-	}
 
 	const want = `# These guests need keys that homelab.yaml does not have yet. Add them there:
 #   networks:
-#     # to do: fill in the subnet, as subnet: 192.0.2.0/24
-#     vmbr0-40: {vlan: 40}
+#     vlan-40: {subnet: 198.51.100.0/24, vlan: 40}
 #   hosts:
 #     pve1:
-#       bridges: {vmbr0-40: vmbr0}
+#       bridges: {vlan-40: vmbr0}
   media:
 `
 	if !strings.HasPrefix(text, want) {
@@ -394,7 +390,6 @@ func TestVMIsImportedIntoAShortSpec(t *testing.T) {
 }
 
 func TestHostsSectionForABridgeNamesAllHosts(t *testing.T) {
-	const short = "apiVersion: homelab/v1\nname: home\n"
 	vm := boxVM()
 	vm.Hardware.Nics[0].Bridge = "vmbr9"
 	fleet := FleetInventory(status(vm))
@@ -415,8 +410,8 @@ func TestHostsSectionForABridgeNamesAllHosts(t *testing.T) {
 	if len(sp.Hosts) != 2 {
 		t.Fatalf("hosts = %v, want 2", len(sp.Hosts))
 	}
-	if want := "vmbr9"; sp.Hosts["pve1"].Bridges["vmbr9"] != want {
-		t.Errorf("bridge = %q, want %q", sp.Hosts["pve1"].Bridges["vmbr9"], want)
+	if want := "vmbr9"; sp.Hosts["pve1"].Bridges["net-198-51-100-0"] != want {
+		t.Errorf("bridge = %q, want %q", sp.Hosts["pve1"].Bridges["net-198-51-100-0"], want)
 	}
 	if sp.Networks["lan"] == nil {
 		t.Errorf("want the network lan in:\n%s", text)

@@ -2,16 +2,17 @@ package importer
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/homeiac/homelab/cli/client"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 )
@@ -19,16 +20,31 @@ import (
 // Inspect reads the k3s in VMs of one host.
 type Inspect func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error)
 
-// ReadK3s probes the VMs, except the nodes that homelab has created. If any VM has k3s, it also probes
+// ProbeVMs is ReadK3s through the controller.
+func ProbeVMs(ctx context.Context, cl *client.Client, vms []VM, file *File, from Inventory) error {
+	c, err := cl.Connect(ctx)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+
+	ReadK3s(vms, file, from, func(host string, vmids []int32) (map[int32]*homelabv1.K3SLook, error) {
+		resp, err := client.Ask(ctx, c.InspectK3S, &controllerv1.InspectK3SRequest{Host: host, Vmids: vmids})
+		return resp.GetK3S(), err
+	})
+	return ctx.Err()
+}
+
+// ReadK3s probes the VMs, except the nodes that homelab has created. If any VM may have k3s, it also probes
 // the file's servers, which identify the file's cluster.
 func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 	anyK3s := false
 	for i, vm := range vms {
-		if m, err := mark.Parse(vm.GetMark()); err == nil && m.Generation > 0 {
+		if vm.wasCreatedByHomelab() {
 			continue
 		}
 		vms[i].K3s = inspect.inspectVM(vm.Host.GetName(), vm.GetVmid())
-		anyK3s = anyK3s || vms[i].K3s.GetInstallation() != nil
+		anyK3s = anyK3s || vms[i].K3s.GetInstallation() != nil || !fact.IsYes(vms[i].K3s.GetLooked())
 	}
 	if !anyK3s || file.Spec == nil {
 		return
@@ -43,7 +59,9 @@ func ReadK3s(vms []VM, file *File, from Inventory, inspect Inspect) {
 		host := cmp.Or(known[name].GetHost(), g.Host)
 		vmid := cmp.Or(known[name].GetVmid(), int32(g.VMID))
 		if g.IsServer() && host != "" && vmid != 0 {
-			file.clusters = append(file.clusters, inspect.inspectVM(host, vmid).GetInstallation().GetCaHash())
+			server := inspect.inspectVM(host, vmid)
+			file.clusters = append(file.clusters, server.GetInstallation().GetCaHash())
+			file.nodes = append(file.nodes, server.GetNodes().GetNodes()...)
 		}
 	}
 }
@@ -61,17 +79,21 @@ func (g *Guest) installation() *homelabv1.K3SInstallation { return g.VM.K3s.GetI
 
 func (g *Guest) role() k3s.Role { return k3s.RoleOf(g.installation().GetRole()) }
 
-// describeCluster gives the guests that are nodes of the Spec's cluster their roles and settings. status is that cluster
-// as the controller sees it, or nil.
-func (im *Import) describeCluster(status *controllerv1.ClusterStatus) {
-	cluster := im.chooseCluster()
+// describeCluster gives the guests that are nodes of the Spec's cluster their roles and settings. cluster is the hash of its CA, and
+// status is that cluster as the controller sees it, or nil.
+func (im *Import) describeCluster(cluster string, status *controllerv1.ClusterStatus) {
 	var nodes []*Guest
 	var unread []string
 	for _, g := range im.Guests {
 		switch in := g.installation(); {
 		case g.VM.K3s != nil && !fact.IsYes(g.VM.K3s.GetLooked()):
 			g.note(uncheckedNote+"%s", g.VM.K3s.GetLooked().GetReason())
-			unread = append(unread, g.Name)
+			if g.VM.isNode {
+				im.Findings = append(im.Findings, fmt.Sprintf("%s is the k3s %s %s, but could not be read: %s.",
+					g.Name, k3s.RoleOf(g.VM.Role), g.VM.Node, g.VM.K3s.GetLooked().GetReason()))
+			} else {
+				unread = append(unread, g.Name)
+			}
 		case in == nil:
 		case in.GetCaHash() == "":
 			g.note("the VM has a k3s %s that homelab cannot manage: %s", g.role(), cmp.Or(strings.Join(in.GetObstacles(), "; "), "k3s has never run"))
@@ -91,30 +113,6 @@ func (im *Import) describeCluster(status *controllerv1.ClusterStatus) {
 	if len(unread) > 0 {
 		im.Findings = append(im.Findings, fmt.Sprintf("Could not check %s for k3s. To import a k3s node, start the VM and its QEMU guest agent, then import it again.", human.Abbreviate(unread, 5)))
 	}
-}
-
-// chooseCluster returns the hash of the CA of the Spec's cluster. A Spec without a cluster gets the one with the most VMs.
-func (im *Import) chooseCluster() (largest string) {
-	size := map[string]int{}
-	for _, g := range im.Guests {
-		ca := g.installation().GetCaHash()
-		if ca == "" {
-			continue
-		}
-		if g.VM.Node == g.installation().GetNodeName() || slices.Contains(im.file.clusters, ca) {
-			return ca
-		}
-
-		size[ca]++
-		if size[ca] > size[largest] {
-			largest = ca
-		}
-	}
-
-	if im.file.hasCluster() {
-		return ""
-	}
-	return largest
 }
 
 // hasCluster reports whether the file has nodes already. Their shared settings are then not changed.
@@ -139,6 +137,9 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 	if im.file.hasCluster() {
 		shared = im.file.Spec.K3s
 	} else {
+		if explicit := cmp.Or(im.file.Spec, &spec.Spec{}).K3s; explicit != nil {
+			shared.Version = cmp.Or(explicit.Version, shared.Version)
+		}
 		shared.Endpoint = im.describeKubeVIPs(nodes, k3s.SettingValues(shared.Config["tls-san"]))
 		writeShared(ensureMapping(im.adds, "k3s"), shared)
 	}
@@ -155,11 +156,13 @@ func (im *Import) writeNodes(nodes []*Guest, listed []*homelabv1.Node) {
 		delete(byName, name)
 	}
 
-	im.Findings = append(im.Findings, "Found k3s on "+strings.Join(describeNodes(nodes), ", ")+".")
-	if valueOfKey(im.file.root, "k3s") != nil && !im.file.hasCluster() {
-		im.Findings = append(im.Findings, im.file.Name+" already has a k3s section, so the cluster's version and settings are only in a comment. "+
-			"Move them into that section before you adopt a node.")
+	for _, g := range im.Guests {
+		if g.VM.isNode {
+			delete(byName, g.VM.Node)
+		}
 	}
+
+	im.Findings = slices.Insert(im.Findings, 0, "Found k3s on "+strings.Join(describeNodes(nodes), ", ")+".")
 	if len(byName) > 0 && !im.file.hasCluster() {
 		others := strings.Join(slices.Sorted(maps.Keys(byName)), ", ")
 		im.Findings = append(im.Findings, "These nodes are not imported and remain unmanaged: "+others+". Servers among them still count towards the etcd quorum.")

@@ -67,19 +67,36 @@ func TestImportDescribesTheLargestCluster(t *testing.T) {
 	}
 }
 
-func TestImportSaysWhenTheClusterSettingsAreOnlyAComment(t *testing.T) {
-	withoutSection, _, _ := strings.Cut(home, "# The cluster.")
-	for text, want := range map[string]bool{home: true, withoutSection: false} {
-		server := vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "disable: traefik")
-		im, err := Make(File{Name: "homelab.yaml", Text: []byte(text)}, FleetInventory(status()), []VM{server})
-		if err != nil {
-			t.Fatalf("Make: %v", err)
-		}
+func TestImportAddsTheClusterToTheSectionThatTheFileHas(t *testing.T) {
+	file := importInto(t, parsed(t, home), vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "disable: traefik"))
+	expect.Contains(t, string(file.Text), "# The cluster.\nk3s:\n  version: v1.35.0+k3s1\n  config:\n    disable:")
+}
 
-		if got := strings.Contains(strings.Join(im.Findings, " "), "only in a comment"); got != want {
-			t.Errorf("the findings are %q; want a hint about the comment: %t", im.Findings, want)
-		}
+func TestStoppedVMIsTheNodeThatHasItsUUID(t *testing.T) {
+	server := vmWithK3s(101, homelabv1.Role_ROLE_SERVER, "a", "{}")
+	off := vmWithK3s(102, homelabv1.Role_ROLE_SERVER, "a", "{}")
+	off.Uuid = "abc"
+	off.Power = homelabv1.Power_POWER_STOPPED
+	off.K3s = &homelabv1.K3SLook{Looked: fact.Unknown("the VM is not running")}
+	restored := &homelabv1.VirtualMachine{Vmid: 300, Uuid: "abc"}
+
+	for name, c := range map[string]struct {
+		node  *homelabv1.Node
+		other []*homelabv1.VirtualMachine
+		want  int
+	}{
+		"its uuid":                {&homelabv1.Node{Name: "spare", Server: true, SystemUuid: "ABC"}, nil, 2},
+		"only its name":           {&homelabv1.Node{Name: "vm102", Server: true, SystemUuid: "def"}, nil, 1},
+		"a copy has its uuid too": {&homelabv1.Node{Name: "spare", Server: true, SystemUuid: "abc"}, []*homelabv1.VirtualMachine{restored}, 1},
+	} {
+		server.K3s.Nodes = &homelabv1.NodesView{Nodes: []*homelabv1.Node{c.node}}
+		expect.Equal(t, "nodes with "+name, len(NodesOfLargestCluster(FleetInventory(status(c.other...)), []VM{server, off})), c.want)
 	}
+
+	server.K3s.Nodes = &homelabv1.NodesView{Nodes: []*homelabv1.Node{{Name: "spare", Server: true, SystemUuid: "abc"}}}
+	file := importInto(t, File{}, server, off)
+	expect.Contains(t, string(file.Text), "state: stopped\n    k3s: {role: server, name: spare}")
+	expect.Absent(t, string(file.Text), "onUnhealthy")
 }
 
 func TestImportSkipsTheGuestsOfOtherSpecs(t *testing.T) {

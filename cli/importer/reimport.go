@@ -33,7 +33,7 @@ func (f File) SpecWithoutUnchecked() *spec.Spec {
 	sp := *f.Spec
 	sp.Guests = maps.Clone(sp.Guests)
 	maps.DeleteFunc(sp.Guests, func(name string, g *spec.Guest) bool {
-		return g.K3s == nil && g.VMID != 0 && f.findUnchecked(name) != nil
+		return g.VMID != 0 && f.findUnchecked(name) != nil
 	})
 	return &sp
 }

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/homeiac/homelab/internal/guestos/catalogue"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // writeSystem writes the keys with which a recreation builds a system like the one that runs.
@@ -52,19 +53,28 @@ func (g *Guest) writeMount(disk *yaml.Node, slot string) {
 	}
 }
 
-// writeDNS gives each new network the DNS servers on which its guests agree.
-func (im *Import) writeDNS(n *names) {
+// writeDNS gives each new network the DNS servers on which its guests agree. A static address needs some, so there the first guest decides.
+func (im *Import) writeDNS(s *site) {
+	written := map[string][]string{}
 	for _, g := range im.Guests {
 		dns := g.VM.K3s.GetSystem().GetDns()
-		differs := func(other *Guest) bool {
-			theirs := other.VM.K3s.GetSystem().GetDns()
-			return other.network == g.network && len(theirs) > 0 && !slices.Equal(theirs, dns)
+		if len(dns) == 0 || g.network == "" || slices.Equal(written[g.network], dns) {
+			continue
 		}
 
-		switch existing := n.spec.Networks[g.network]; {
-		case len(dns) == 0, g.network == "", existing != nil && fmt.Sprint(existing.DNS) == fmt.Sprint(dns):
-		case existing == nil && !slices.ContainsFunc(im.Guests, differs):
-			setKey(valueOfKey(n.networks, g.network), "dns", stringListNode(dns))
+		neighbours := xslices.Filter(im.Guests, func(other *Guest) bool { return other.network == g.network })
+		differs := func(other *Guest) bool {
+			theirs := other.VM.K3s.GetSystem().GetDns()
+			return len(theirs) > 0 && !slices.Equal(theirs, dns)
+		}
+		isStatic := func(other *Guest) bool { return other.VM.GetHardware().GetNics()[0].GetAddress() != "" }
+		decides := written[g.network] == nil && (!slices.ContainsFunc(neighbours, differs) || slices.ContainsFunc(neighbours, isStatic))
+
+		switch existing := s.spec.Networks[g.network]; {
+		case existing != nil && fmt.Sprint(existing.DNS) == fmt.Sprint(dns):
+		case existing == nil && decides && valueOfKey(s.network(g.network).entry, "subnet") != nil:
+			written[g.network] = dns
+			setKey(s.network(g.network).entry, "dns", stringListNode(dns))
 		default:
 			g.note("the VM uses the DNS servers %s; a recreated VM gets those of network %s", strings.Join(dns, ", "), g.network)
 		}

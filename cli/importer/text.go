@@ -2,7 +2,6 @@ package importer
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -44,10 +43,7 @@ func (im *Import) yamlAdditions() (guests, rest string, err error) {
 	return guests, rest, err
 }
 
-// Entries returns the guests' entries for the key guests, below a comment with all other keys that they need.
-func (im *Import) Entries() (string, error) { return im.entries(im.adds) }
-
-// entries is Entries for some sections of the additions.
+// entries returns the guests' entries for the key guests, below a comment with the keys that they need in the other sections.
 func (im *Import) entries(sections *yaml.Node) (string, error) {
 	var guests, missing string
 	for i := 0; i+1 < len(sections.Content); i += 2 {
@@ -72,19 +68,21 @@ func (im *Import) entries(sections *yaml.Node) (string, error) {
 	return fmt.Sprintf("# These guests need keys that %s does not have yet. Add them there:\n#   %s\n%s", im.file.Name, missing, guests), nil
 }
 
-// sectionYAML returns a top-level key of the additions as YAML. The notes of the guests become comments.
+// sectionYAML returns a top-level key of the additions as YAML.
 func (im *Import) sectionYAML(key string, indent int) (string, error) {
-	value := valueOfKey(im.adds, key)
-	if key == "guests" {
-		for _, g := range im.Guests {
-			earlier := xslices.Without(g.comments, func(line string) bool { return slices.Contains(g.Notes, line) })
-			value.Content[keyIndex(value, g.Name)].HeadComment = strings.Join(append(earlier, g.Notes...), "\n")
-		}
-	}
 	one := mappingNode()
-	setKey(one, key, value)
+	setKey(one, key, valueOfKey(im.adds, key))
 	text, err := yamlnode.Encode(one, indent)
 	return string(text), err
+}
+
+// writeNotes puts the notes of each guest into a comment above its entry.
+func (im *Import) writeNotes() {
+	guests := valueOfKey(im.adds, "guests")
+	for _, g := range im.Guests {
+		earlier := xslices.Without(g.comments, func(line string) bool { return slices.Contains(g.Notes, line) })
+		guests.Content[keyIndex(guests, g.Name)].HeadComment = strings.Join(append(earlier, g.Notes...), "\n")
+	}
 }
 
 // guestIndent returns the indentation of the file's guests.
@@ -112,28 +110,3 @@ func (im *Import) InsertionLine() int {
 	}
 	return n
 }
-
-// Merged returns the file with the additions.
-func (im *Import) Merged() (string, error) {
-	guests, rest, err := im.yamlAdditions()
-	v := valueOfKey(im.file.root, "guests")
-	if err == nil && v != nil && v.Style&yaml.FlowStyle != 0 {
-		return "", fmt.Errorf("%s:%d: guests are all on one line; write each guest on lines of its own", im.file.Name, v.Line)
-	}
-
-	old := string(im.file.Text)
-	if old != "" && !strings.HasSuffix(old, "\n") {
-		old += "\n"
-	}
-	end := documentEnd.FindString(old)
-	old = strings.TrimSuffix(old, end)
-
-	if n := im.InsertionLine(); n > 0 {
-		lines := strings.SplitAfter(old, "\n")
-		return strings.Join(lines[:n], "") + guests + strings.Join(lines[n:], "") + rest + end, err
-	}
-	return old + guests + rest + end, err
-}
-
-// documentEnd matches a closing --- or ..., with the comments after it. Additions belong above it.
-var documentEnd = regexp.MustCompile(`(?m)^(---|\.\.\.)(\s|#.*|^---|^\.\.\.)*\z`)

@@ -77,6 +77,28 @@ func pruneEmptyMappings(m *yaml.Node) {
 	}
 }
 
+// dropPresentKeys removes from adds, at all depths, the keys to which the file gives a value already.
+func dropPresentKeys(adds, file *yaml.Node) {
+	for i := len(adds.Content) - 2; i >= 0; i -= 2 {
+		value := adds.Content[i+1]
+		there := valueOfKey(file, adds.Content[i].Value)
+		if there != nil && there.Kind == yaml.AliasNode {
+			there = there.Alias
+		}
+		if there == nil || there.Tag == "!!null" {
+			continue
+		}
+
+		areMappings := value.Kind == yaml.MappingNode && there.Kind == yaml.MappingNode
+		if areMappings {
+			dropPresentKeys(value, there)
+		}
+		if !areMappings || len(value.Content) == 0 {
+			adds.Content = slices.Delete(adds.Content, i, i+2)
+		}
+	}
+}
+
 // mergeMappings returns into with the keys of from, at all depths.
 func mergeMappings(into, from *yaml.Node) *yaml.Node {
 	if into.Kind == yaml.AliasNode {

@@ -46,10 +46,8 @@ func (f *fromHosts) doc() (hosts []discoveredDoc, skipped []skippedDoc) {
 		hosts = append(hosts, one)
 	}
 
-	if f.cluster != nil {
-		for _, s := range f.cluster.Skipped {
-			skipped = append(skipped, skippedDoc{s.Node, s.Cause.Error()})
-		}
+	for _, s := range f.skipped {
+		skipped = append(skipped, skippedDoc{s.Node, s.Cause.Error()})
 	}
 	return terminal.EmptyIfNil(hosts), terminal.EmptyIfNil(skipped)
 }

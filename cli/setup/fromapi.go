@@ -28,6 +28,7 @@ func (f *fromHosts) readHosts(ctx context.Context, env *command.Env, d *firstspe
 		return err
 	}
 
+	f.skipped = f.cluster.Skipped
 	f.found = foundIn(f.cluster)
 	if wrong := f.found.Duplicates(); len(wrong) > 0 {
 		return errors.Join(wrong...)

@@ -106,7 +106,7 @@ func TestInitWritesTheSameSpecOverAPIAndSSH(t *testing.T) {
 
 	got, want := v.init(0, "hlctl hosts add root@192.0.2.11 root@192.0.2.12 root@192.0.2.13\n")
 	clitest.Contains(t, got.Out, "VM 201   k3s-1                    stopped, 2 CPUs, 4 GiB", "meets all requirements", "would install", "on pve1: also the service hl-controller")
-	clitest.Contains(t, want, "container 116 on pve3: pihole")
+	clitest.Contains(t, want, "protect: [116, 9000]")
 	if len(v.hosts[0].ran) > 0 {
 		t.Errorf("ran %q over SSH, want nothing", v.hosts[0].ran)
 	}

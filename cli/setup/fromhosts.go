@@ -17,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/cli/fromapi"
 	"github.com/homeiac/homelab/cli/remote"
 	"github.com/homeiac/homelab/cli/terminal"
+	"github.com/homeiac/homelab/internal/xslices"
 )
 
 // rootShell is a shell on a host that init inspects.
@@ -35,7 +36,7 @@ func dialRemote(ctx context.Context, t remote.Target, o remote.Options) (rootShe
 	return h, nil
 }
 
-// fromHosts holds the options and the result of init --from-hosts or --from-api.
+// fromHosts holds the options and the result of reading the hosts.
 type fromHosts struct {
 	targets  []string
 	api      fromapi.Flags
@@ -44,7 +45,10 @@ type fromHosts struct {
 	dial     func(ctx context.Context, t remote.Target, o remote.Options) (rootShell, error)
 	// probeAPIPort returns the addresses that answer on the port of the Kubernetes API.
 	probeAPIPort func(ctx context.Context, all []netip.Addr) []discover.Answer
+	// withPeers also reads the other hosts of the targets' Proxmox clusters.
+	withPeers bool
 
+	skipped []discover.Skipped // the peers that could not be read
 	found   *firstspec.Found
 	cluster *fromapi.Result // nil without --from-api
 	unasked bool            // no host was inspected, because the Spec exists already
@@ -70,14 +74,14 @@ func (f *fromHosts) checkFlags() error {
 
 	for i, t := range f.targets {
 		if _, err := remote.ParseTarget(t); err != nil {
-			return fmt.Errorf("--from-hosts: %w", err)
+			return err
 		}
 		if slices.Contains(f.targets[:i], t) {
-			return fmt.Errorf("--from-hosts names %s twice", t)
+			return fmt.Errorf("%s is listed twice", t)
 		}
 	}
 	if n := len(f.hostKeys); n > 0 && n != len(f.targets) {
-		return fmt.Errorf("got %d --host-key for %s in --from-hosts; give one for each host, in the same order", n, terminal.Plural(len(f.targets), "host", "hosts"))
+		return fmt.Errorf("got %d --host-key for %s; give one for each host, in the same order", n, terminal.Plural(len(f.targets), "host", "hosts"))
 	}
 	return nil
 }
@@ -123,6 +127,9 @@ func (f *fromHosts) inspectHosts(ctx context.Context, d *firstspec.Dotenv, progr
 		progress("reading " + strings.Join(f.targets, ", ") + " (nothing is changed there)")
 		wrong = f.inspectAll(ctx, shells, all)
 	}
+	if len(wrong) == 0 && f.withPeers {
+		wrong = f.addPeers(ctx, shells, all)
+	}
 	if len(wrong) == 0 {
 		wrong = all.Duplicates()
 	}
@@ -130,13 +137,39 @@ func (f *fromHosts) inspectHosts(ctx context.Context, d *firstspec.Dotenv, progr
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		return nil, fmt.Errorf("%w\nnothing was created; try again, or leave that host out of --from-hosts", errors.Join(wrong...))
+		return nil, fmt.Errorf("%w\nnothing was created; try again, or leave that host out", errors.Join(wrong...))
 	}
 
 	for _, h := range all.Hosts {
 		h.ChooseAddress()
 	}
 	return all, f.probeKubeAPI(ctx, d, all)
+}
+
+// addPeers adds the other hosts of each target's Proxmox cluster. The target reads them, so they need no login yet.
+func (f *fromHosts) addPeers(ctx context.Context, shells []rootShell, all *firstspec.Found) (wrong []error) {
+	isKnown := func(node string) bool {
+		wasRead := slices.ContainsFunc(all.Hosts, func(h *firstspec.Host) bool { return h.GetNodeName() == node })
+		return wasRead || slices.ContainsFunc(f.skipped, func(s discover.Skipped) bool { return s.Node == node })
+	}
+
+	for i, shell := range shells {
+		if !slices.ContainsFunc(all.Hosts[i].Others, func(n discover.Node) bool { return !isKnown(n.Name) }) {
+			continue
+		}
+		cluster, err := discover.ClusterByShell(ctx, shell)
+		if err != nil {
+			return []error{fmt.Errorf("%s: %w", f.targets[i], err)}
+		}
+
+		for _, peer := range foundIn(&fromapi.Result{Cluster: cluster, IP: shell.IP()}).Hosts {
+			if !isKnown(peer.GetNodeName()) {
+				all.Hosts = append(all.Hosts, peer)
+			}
+		}
+		f.skipped = append(f.skipped, xslices.Without(cluster.Skipped, func(s discover.Skipped) bool { return isKnown(s.Node) })...)
+	}
+	return nil
 }
 
 // probeKubeAPI finds out which known addresses answer on the port of the Kubernetes API.

@@ -174,8 +174,8 @@ func TestInitFromHosts(t *testing.T) {
 		t.Errorf("want no guessed range in:\n%s", text)
 	}
 	for _, want := range []string{
-		"#   k3s-1:\n", "#     vmid: 201\n", `{network: lan, ip: 192.0.2.101/24, mac: 'BC:24:11:00:00:01'}`, "protect: [9000]",
-		"# pve3 is in the same Proxmox cluster as pve2, and was not read; to read it too: --from-hosts root@192.0.2.13", "# template 9000 on pve2: noble",
+		"protect: [9000]",
+		"# pve3 is in the same Proxmox cluster as pve2, and was not read; to read it too: --from-hosts root@192.0.2.13",
 	} {
 		clitest.Contains(t, text, want)
 	}

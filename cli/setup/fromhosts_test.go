@@ -8,19 +8,16 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
 	"unicode"
 
-	"github.com/google/go-cmp/cmp"
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/tools/txtar"
 
 	"github.com/homeiac/homelab/cli/discover"
 	"github.com/homeiac/homelab/cli/firstspec"
-	"github.com/homeiac/homelab/cli/importer"
 	"github.com/homeiac/homelab/cli/remote"
 	"github.com/homeiac/homelab/internal/spec"
 )
@@ -116,95 +113,6 @@ func TestSpecFromHostsMatchesTheGoldens(t *testing.T) {
 	checkSpecGoldens(t, "testdata/hosts/*.txtar", func(a *txtar.Archive) []byte { return readScene(a).text(t) })
 }
 
-// The entry of a discovered VM fits the rest of the Spec without edits.
-func TestDiscoveredGuestsAreValidOnceUncommented(t *testing.T) {
-	archive, err := txtar.ParseFile("testdata/hosts/cluster.txtar")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := readScene(archive)
-	s.env = nil
-	delete(s.hosts["root@still-fawn"], "cat /etc/pve/nodes/still-fawn/qemu-server/108.conf") // it needs a subnet that only a person knows
-
-	text := string(uncommentSection(s.text(t), "guests:"))
-	got, faults := spec.Parse("homelab.yaml", []byte(text))
-	if len(faults) > 0 {
-		t.Fatalf("want a valid Spec, got %v\n%s", faults, text)
-	}
-
-	guest := got.Guests["k3s-vm-pve"]
-	if guest == nil {
-		t.Fatalf("want the guest k3s-vm-pve in:\n%s", text)
-	}
-	if guest.VMID != 107 {
-		t.Errorf("VMID = %v, want 107", guest.VMID)
-	}
-	if guest.Memory.Bytes != 16<<30 {
-		t.Errorf("memory = %d bytes, want 16 GiB", guest.Memory.Bytes)
-	}
-	if guest.CPUs != 4 {
-		t.Errorf("CPUs = %v, want 4", guest.CPUs)
-	}
-	if guest.OnUnhealthy != spec.PolicyReport {
-		t.Errorf("policy = %v, want %v", guest.OnUnhealthy, spec.PolicyReport)
-	}
-
-	if len(guest.NICs) != 2 {
-		t.Fatalf("NICs = %v, want 2", len(guest.NICs))
-	}
-	if got, want := guest.NICs[0].Address.String(), "192.168.4.210/24"; got != want {
-		t.Errorf("address = %q, want %q", got, want)
-	}
-
-	if len(guest.DataDisks) != 2 {
-		t.Fatalf("data disks = %v, want 2", len(guest.DataDisks))
-	}
-	storages := []string{got.Hosts["pve"].Storages[guest.DataDisks[0].Storage], guest.DataDisks[1].Storage}
-	if diff := cmp.Diff([]string{"local-zfs", "tank"}, storages); diff != "" {
-		t.Errorf("storages of the data disks (-want +got):\n%s", diff)
-	}
-
-	if other := got.Guests["media-server"]; other == nil || !other.IsStandby() {
-		t.Errorf("media-server = %+v, want it stopped, as it was found", other)
-	}
-}
-
-func TestInitAndImportWriteAVMAlike(t *testing.T) {
-	archive, err := txtar.ParseFile("testdata/hosts/vms.txtar")
-	if err != nil {
-		t.Fatal(err)
-	}
-	found, err := readScene(archive).from.inspectHosts(t.Context(), &firstspec.Dotenv{}, func(string) {})
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	file := importer.File{Name: "homelab.yaml", Text: firstspec.Make("home", &firstspec.Dotenv{}, found)}
-	file.Spec, _ = spec.Parse(file.Name, file.Text)
-	from := importer.ClusterInventory(&discover.Cluster{Hosts: []*discover.Host{found.Hosts[0].Host}})
-	vms, _, err := importer.ChooseVMs(from, file.Spec, 0, "")
-	if err != nil {
-		t.Fatalf("Choose: %v", err)
-	}
-	if len(vms) != 4 {
-		t.Fatalf("chosen VMs = %v, want 4", len(vms))
-	}
-	im, err := importer.Make(file, from, vms)
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	var ofInit struct{ Guests map[string]any }
-	if err := yaml.Unmarshal(uncommentSection(file.Text, "#"), &ofInit); err != nil {
-		t.Fatal(err)
-	}
-	for _, g := range im.Guests {
-		if !reflect.DeepEqual(ofInit.Guests[g.Name], g.Entry()) {
-			t.Errorf("%s: init writes %v, import %v", g.Name, ofInit.Guests[g.Name], g.Entry())
-		}
-	}
-}
-
 // hlctl connects to a guest's reported address only if the address is private, or in a network of the hosts.
 func TestAPIProbeIsLimitedToNearbyAddresses(t *testing.T) {
 	archive, err := txtar.ParseFile("testdata/hosts/fresh.txtar")
@@ -297,9 +205,6 @@ func FuzzFromHosts(f *testing.F) {
 		}
 
 		there := 2 + len(nodes) // the two counts, or the guests of the earlier Python tool
-		for _, h := range found.Hosts {
-			there += len(h.GetVms())
-		}
 		switch {
 		case len(taken.Hosts) != len(want):
 			t.Fatalf("uncommented hosts = %d, want %d:\n%s", len(taken.Hosts), len(want), text)

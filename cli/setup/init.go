@@ -1,9 +1,10 @@
-// Package setup implements hlctl init. It creates the keys of a new fleet, the user's certificate, the folder of
-// the first controller, and a first Spec.
+// Package setup implements hlctl init. It creates the keys of a new fleet, the user's certificate and the folder of
+// the first controller, has the hosts installed, and writes a first Spec.
 package setup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/netip"
 	"path/filepath"
@@ -25,49 +26,80 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// Command returns hlctl init.
-func Command(env *command.Env) *cobra.Command { return initCommand(env, discover.ProbeAPIPort) }
+// Installer does the work of hosts add for one host.
+type Installer func(ctx context.Context, env *command.Env, target string, login command.SSHFlags) error
 
-func initCommand(env *command.Env, listening func(context.Context, []netip.Addr) []discover.Answer) *cobra.Command {
+// Command returns hlctl init.
+func Command(env *command.Env, install Installer) *cobra.Command {
+	return initCommand(env, install, fromHosts{dial: dialRemote, probeAPIPort: discover.ProbeAPIPort})
+}
+
+func initCommand(env *command.Env, install Installer, from fromHosts) *cobra.Command {
 	var f fleetSetup
 	var controller, passphrase, envFile string
 	var login command.SSHFlags
-	from := fromHosts{dial: dialRemote, probeAPIPort: listening}
+	var yes, dryRun bool
 	cmd := &cobra.Command{
-		Use: "init FLEET --controller NAME@IP", Short: "Create keys, your certificate and a first Spec", Args: cobra.MaximumNArgs(1),
-		Long: `init creates the files for a new fleet on this machine:
+		Use: "init root@HOST...", Short: "Install homelab on your hosts, and write a first Spec",
+		Long: `init sets up homelab on each HOST, and on the other hosts of its Proxmox cluster:
 
-  the root certificate and its key, which signs all other certificates
-  the fleet key, which proves which VMs belong to homelab
-  your certificate, and a context in hlctl's configuration
-  a folder controller-NAME for the first controller's host
-  a first, short Spec, and its JSON Schema for editors
+  asks      once, after it has listed the hosts; a host that is off is skipped
+  creates   the root key, the fleet key and your certificate, on this machine
+  installs  the host agent on each host, and the controller on the first
+  writes    a Spec with your running k3s cluster, or else with a new cluster
 
-On a terminal, init prompts for missing arguments. It needs no controller, and running
-it again keeps all existing files. Back up the root key and the fleet key. Without a
-terminal or --passphrase-file, the root key has no passphrase.
+It changes no VM, and never overwrites a Spec. After a failure, run it again. Back up
+the root key and the fleet key. Without a terminal or --passphrase-file, the root key
+has no passphrase.
 
---from-hosts reads the hosts over SSH. The Spec gets the settings that are ambiguous on
-those hosts, and their VMs as comments. Nothing is changed on the hosts, and VMs are
-only probed on port 6443 (k3s). If any host cannot be read, nothing is created.
+init finds k3s through the QEMU guest agent. If it finds none, it asks about the VMs
+that it cannot look into. --yes answers no, unless one responds on port 6443. With
+--yes, a new cluster uses DHCP.
+
+--from-env also uses these keys of a .env file, where n is the number of a host:
+NODE_n, STORAGE_n, IMG_STORAGE_n, NETWORK_IFACES_n, CPU_RATIO_n, MEMORY_RATIO_n,
+VM_NAME_TEMPLATE, VM_DISK_SIZE, ISO_URL, ISO_NAME, CLOUD_USER, SSH_PUBKEY_PATH,
+CLOUD_IP_CONFIG and K3S_EXISTING_NODE_IP. Other keys are neither shown nor written,
+and variables are not expanded. A host without a node gets a server, and each node
+gets onUnhealthy: recreate.
+
+With a fleet's name or nothing in place of root@HOST, init installs nothing, and cannot
+look into VMs. It creates the keys and a Spec for a new cluster, and hosts add follows.
+--from-hosts reads the hosts over SSH for that Spec.
 
 ` + fromapi.Help + `
-The Spec is the same as with --from-hosts. Without --controller, the controller is
-on HOST. The exit code is 3 if a host was skipped, or the token cannot see everything.
-
---from-env writes the Spec from the following keys of a .env file, where n is the
-number of a host: NODE_n, STORAGE_n, IMG_STORAGE_n, NETWORK_IFACES_n, CPU_RATIO_n,
-MEMORY_RATIO_n, VM_NAME_TEMPLATE, VM_DISK_SIZE, ISO_URL, ISO_NAME, CLOUD_USER,
-SSH_PUBKEY_PATH, CLOUD_IP_CONFIG and K3S_EXISTING_NODE_IP. Other keys are neither
-shown nor written, and variables are not expanded. The file's storages and first
-network take precedence over --from-hosts. List the VMs that already exist under
-protect until you adopt them.`,
-		Example: `  hlctl init
+Without --controller, the controller is on HOST. The exit code is 3 if a host was
+skipped, or the token cannot see everything.`,
+		Example: `  hlctl init root@192.0.2.11
+  hlctl init root@192.0.2.11 root@192.0.2.12 --from-env .env
   hlctl init home --controller pve1@192.0.2.11
-  hlctl init --from-api https://192.0.2.11:8006
-  hlctl init home --controller pve1@192.0.2.11 --from-hosts root@pve1,root@pve2
-  hlctl init home --controller pve1@192.0.2.11 --from-env .env`,
-		RunE: func(cmd *cobra.Command, args []string) error {
+  hlctl init --from-api https://192.0.2.11:8006`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if slices.ContainsFunc(args, isLogin) {
+				return checkLogins(cmd, args)
+			}
+			if dryRun {
+				return errors.New("--dry-run needs root@HOST; without it, init changes no host")
+			}
+			return cobra.MaximumNArgs(1)(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if err := checkNoEmptyFlag(cmd); err != nil {
+				return err
+			}
+			if f.config, err = configPath(env); err != nil {
+				return err
+			}
+			from.options = env.SSHOptions(login)
+
+			if slices.ContainsFunc(args, isLogin) {
+				from.targets = args
+				in := &installation{env: env, setup: &f, from: &from, install: install, login: login, yes: yes, dryRun: dryRun}
+				in.passphraseFile = passphrase
+				in.envFile = envFile
+				return in.run(cmd.Context())
+			}
+
 			if len(args) == 1 {
 				f.fleet = args[0]
 			}
@@ -77,31 +109,15 @@ protect until you adopt them.`,
 			if err := f.askMissing(cmd, env, controller, &from); err != nil {
 				return err
 			}
-
-			// An empty value is probably an unset variable of a script. Ignoring it could leave the root key
-			// without a passphrase.
-			for _, name := range []string{"from-hosts", "from-env", "passphrase-file"} {
-				if flag := cmd.Flags().Lookup(name); flag.Changed && strings.Trim(flag.Value.String(), "[]") == "" {
-					return fmt.Errorf("--%s is empty; give it a value, or leave it out", name)
-				}
-			}
-
-			f.config = env.Config
-			if f.config == "" {
-				var err error
-				if f.config, err = client.DefaultConfig(); err != nil {
-					return fmt.Errorf("%w; name the client configuration with --config FILE", err)
-				}
-			}
-
 			if err := from.checkFlags(); err != nil {
 				return err
 			}
-			from.options = env.SSHOptions(login)
 			return createFleet(cmd.Context(), env, &f, passphrase, envFile, &from)
 		},
 	}
 
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation")
+	command.AddDryRunFlag(cmd, &dryRun)
 	cmd.Flags().StringVar(&controller, "controller", "", "NAME@IP of the first controller: any name, and the address of its host")
 	cmd.Flags().StringVar(&f.dir, "dir", "", "the folder for keys and certificates (default next to the configuration)")
 	cmd.Flags().StringVar(&f.spec, "out", "homelab.yaml", "the Spec to write")
@@ -109,11 +125,48 @@ protect until you adopt them.`,
 	cmd.Flags().StringVar(&passphrase, "passphrase-file", "", "a file with the passphrase of the root key in its first line")
 	cmd.Flags().StringVar(&envFile, "from-env", "", "write the Spec from the settings in this .env file")
 	cmd.Flags().StringSliceVar(&from.targets, "from-hosts", nil, "Proxmox VE hosts to read, as root@HOST[:PORT], separated by commas")
-	cmd.Flags().StringArrayVar(&from.hostKeys, "host-key", nil, "SHA256:... of an unknown SSH host key; once for each of --from-hosts, or for the host of --from-api")
+	cmd.Flags().StringArrayVar(&from.hostKeys, "host-key", nil, "SHA256:... of an unknown SSH host key; once for each host, in their order")
 	from.api.Add(cmd)
 	login.AddLogin(cmd)
 	_ = cmd.MarkFlagDirname("dir")
 	return cmd
+}
+
+func isLogin(arg string) bool { return strings.Contains(arg, "@") }
+
+// checkLogins validates the arguments of init root@HOST.
+func checkLogins(cmd *cobra.Command, args []string) error {
+	if i := slices.IndexFunc(args, func(arg string) bool { return !isLogin(arg) }); i >= 0 {
+		return fmt.Errorf("%q is not root@HOST; name either hosts or a fleet", args[i])
+	}
+	for _, name := range []string{"controller", "from-hosts", "from-api"} {
+		if cmd.Flags().Changed(name) {
+			return fmt.Errorf("--%s does not go with root@HOST; init reads those hosts, and installs the controller on the first", name)
+		}
+	}
+	return nil
+}
+
+// checkNoEmptyFlag refuses an empty value, which is probably an unset variable of a script. Ignoring it could leave the root key
+// without a passphrase.
+func checkNoEmptyFlag(cmd *cobra.Command) error {
+	for _, name := range []string{"from-hosts", "from-env", "passphrase-file"} {
+		if flag := cmd.Flags().Lookup(name); flag.Changed && strings.Trim(flag.Value.String(), "[]") == "" {
+			return fmt.Errorf("--%s is empty; give it a value, or leave it out", name)
+		}
+	}
+	return nil
+}
+
+func configPath(env *command.Env) (string, error) {
+	if env.Config != "" {
+		return env.Config, nil
+	}
+	path, err := client.DefaultConfig()
+	if err != nil {
+		return "", fmt.Errorf("%w; name the client configuration with --config FILE", err)
+	}
+	return path, nil
 }
 
 // checkFleet validates the name of a fleet.
@@ -137,19 +190,44 @@ func (f *fleetSetup) parseController(controller string) error {
 	return nil
 }
 
+// readDotenv reads the file of --from-env, if there is one.
+func readDotenv(file string) (*firstspec.Dotenv, error) {
+	if file == "" {
+		return &firstspec.Dotenv{}, nil
+	}
+	data, err := textfile.Read(file)
+	if err != nil {
+		return nil, fmt.Errorf("--from-env: %w", err)
+	}
+
+	d := firstspec.ParseDotenv(data)
+	if !d.HasKnownKey() {
+		return nil, fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
+			"  it needs lines such as NODE_1=pve1; hlctl help init lists all keys\n"+
+			"  to continue without the file, omit --from-env", file, unreadableLineText(d.Unread))
+	}
+	return d, nil
+}
+
+// ensureKeys creates the keys, unless an earlier init has completed that.
+func (f *fleetSetup) ensureKeys(ctx context.Context, env *command.Env, passphraseFile string) error {
+	if f.done {
+		return nil
+	}
+	newPassphrase := func() ([]byte, error) { return trust.NewPassphrase(ctx, env, f.fleet, passphraseFile) }
+	loadRoot := func(cert, key string) (*pki.CA, error) { return trust.LoadRoot(ctx, env, cert, key, passphraseFile) }
+	return f.createKeys(newPassphrase, loadRoot)
+}
+
+func (f *fleetSetup) writeSchema() error {
+	return f.writeIfMissing("its JSON Schema", filepath.Join(filepath.Dir(f.spec), firstspec.SchemaFile), spec.JSONSchema())
+}
+
+// createFleet is the init that installs nothing.
 func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphraseFile, envFile string, from *fromHosts) error {
-	d := &firstspec.Dotenv{}
-	if envFile != "" {
-		data, err := textfile.Read(envFile)
-		if err != nil {
-			return fmt.Errorf("--from-env: %w", err)
-		}
-		d = firstspec.ParseDotenv(data)
-		if !d.HasKnownKey() {
-			return fmt.Errorf("%s has no key that hlctl init knows, so nothing was created%s\n"+
-				"  it needs lines such as NODE_1=pve1; hlctl help init lists all keys\n"+
-				"  to continue without the file, omit --from-env", envFile, unreadableLineText(d.Unread))
-		}
+	d, err := readDotenv(envFile)
+	if err != nil {
+		return err
 	}
 
 	there, err := trust.FileExists(f.spec)
@@ -159,20 +237,16 @@ func createFleet(ctx context.Context, env *command.Env, f *fleetSetup, passphras
 	if err := f.inspectFilesAndHosts(ctx, env, d, from, there); err != nil {
 		return err
 	}
-	text := firstspec.Make(f.fleet, d, from.found)
-	if _, faults := spec.Parse(f.spec, text); len(faults) > 0 {
-		return fmt.Errorf("the Spec that would be written has errors, so nothing was created: %w", command.FaultsError(faults))
+	text, _, err := firstspec.Complete(f.spec, f.fleet, d, from.found)
+	if err != nil {
+		return err
 	}
 
-	if !f.done {
-		newPassphrase := func() ([]byte, error) { return trust.NewPassphrase(ctx, env, f.fleet, passphraseFile) }
-		loadRoot := func(cert, key string) (*pki.CA, error) { return trust.LoadRoot(ctx, env, cert, key, passphraseFile) }
-		if err := f.createKeys(newPassphrase, loadRoot); err != nil {
-			return err
-		}
+	if err := f.ensureKeys(ctx, env, passphraseFile); err != nil {
+		return err
 	}
 	if !there {
-		if err := f.writeIfMissing("its JSON Schema", filepath.Join(filepath.Dir(f.spec), firstspec.SchemaFile), spec.JSONSchema()); err != nil {
+		if err := f.writeSchema(); err != nil {
 			return err
 		}
 	}
@@ -284,18 +358,7 @@ func showFleetSetup(env *command.Env, f *fleetSetup, ignored []string, from *fro
 		env.Printf("%s\n\n", strings.Join(ignored, "\n"))
 	}
 
-	if f.rootExists {
-		with := "has no passphrase: anybody who reads the file can sign certificates for your hosts"
-		if f.rootEncrypted {
-			with = "has a passphrase"
-		}
-		env.Printf("The root key %s.\n", with)
-	}
-	env.Printf(`Back up these two files on another machine. The root key signs certificates.
-The fleet key proves which VMs are yours, and cannot be replaced:
-  %s
-  %s
-`, f.path(trust.RootKeyFile), f.path(trust.FleetKeyFile))
+	f.showKeysToSave(env)
 	if f.current != f.fleet {
 		env.Printf("The current context is still %s. Use --context %s, or write current: %s into %s.\n", f.current, f.fleet, f.fleet, f.config)
 	}
@@ -312,6 +375,24 @@ The fleet key proves which VMs are yours, and cannot be replaced:
 		env.Println("  hlctl hosts add root@HOST   for each other host")
 	}
 	env.Printf("  fill in %s, then: hlctl plan -f %s\n", f.spec, f.spec)
+	if slices.ContainsFunc(f.made, func(p fileDoc) bool { return p.Path == f.spec }) {
+		env.Printf("If k3s runs already, delete %s, and run: hlctl init root@%s\n", f.spec, f.address)
+	}
+}
+
+func (f *fleetSetup) showKeysToSave(env *command.Env) {
+	if f.rootExists {
+		with := "has no passphrase: anybody who reads the file can sign\ncertificates for your hosts"
+		if f.rootEncrypted {
+			with = "has a passphrase"
+		}
+		env.Printf("The root key %s.\n", with)
+	}
+	env.Printf(`Back up these two files on another machine. The root key signs certificates.
+The fleet key proves which VMs are yours, and cannot be replaced:
+  %s
+  %s
+`, f.path(trust.RootKeyFile), f.path(trust.FleetKeyFile))
 }
 
 func (f *fleetSetup) path(name string) string { return filepath.Join(f.dir, name) }

@@ -28,11 +28,12 @@ import (
 // initRig is a folder for hlctl init, without a controller.
 type initRig struct {
 	*testing.T
-	dir string
+	dir     string
+	install Installer
 }
 
 func newInitRig(t *testing.T) *initRig {
-	f := &initRig{t, t.TempDir()}
+	f := &initRig{T: t, dir: t.TempDir()}
 	t.Chdir(f.dir)
 	return f
 }
@@ -51,7 +52,7 @@ func (f *initRig) runOn(t terminal.Terminal, in string, args ...string) clitest.
 	t.Now = time.Now
 	t.Columns = 80
 	a := command.New(&t)
-	code := a.Run(f.Context(), clitest.Root(a, initCommand(a, nothingListens), SchemaCommand(a)), append([]string{"--config", filepath.Join(f.dir, "conf", "hlctl.yaml")}, args...))
+	code := a.Run(f.Context(), clitest.Root(a, initCommand(a, f.install, fromHosts{dial: dialRemote, probeAPIPort: nothingListens}), SchemaCommand(a)), append([]string{"--config", filepath.Join(f.dir, "conf", "hlctl.yaml")}, args...))
 	return clitest.Result{Code: code, Out: out.String(), Err: errw.String()}
 }
 

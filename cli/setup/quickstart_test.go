@@ -12,13 +12,13 @@ import (
 )
 
 // A block with a part of the Spec would be pasted, and would repeat a section that init has written. So the quick start
-// shows the Spec once, and has the reader uncomment lines, all of which init must write.
+// shows the Spec once, with lines that init writes.
 func TestQuickStartShowsOnlyTheSpecThatInitWrites(t *testing.T) {
 	page, err := os.ReadFile("../../docs/guide/quick-start.md")
 	expect.NoError(t, "ReadFile", err)
 	blocks := regexp.MustCompile("(?s)```yaml\n# homelab.yaml[^\n]*\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	if len(blocks) != 1 {
-		t.Fatalf("the quick start has %d blocks for homelab.yaml, want one with the whole file", len(blocks))
+		t.Fatalf("the quick start has %d blocks for homelab.yaml, want one", len(blocks))
 	}
 
 	host, err := txtar.ParseFile("testdata/hosts/fresh.txtar")

@@ -18,4 +18,4 @@ case :$PATH: in
 *:"$PREFIX/bin":*) ;;
 *) echo "hlctl is not on your PATH yet; to add it: export PATH=\"$PREFIX/bin:\$PATH\"" ;;
 esac
-echo "next: hlctl init, then for each Proxmox VE host: hlctl hosts add root@HOST"
+echo "next: hlctl init root@HOST, with the address of a Proxmox VE host"

@@ -32,6 +32,7 @@ type Node struct {
 	Heartbeat   time.Time // time of the last status update, by the guest's clock; see Process.Reported
 	BootID      string
 	MachineID   string
+	SystemUUID  string // in lower case
 	Version     string // kubelet version, such as v1.35.0+k3s1
 	Server      bool   // from the control-plane label, never from the ROLES column
 	EtcdName    string // etcd member name, from an annotation; "" if it has none
@@ -122,9 +123,10 @@ type nodeObject struct {
 			Address string `json:"address"`
 		} `json:"addresses"`
 		Info struct {
-			Kubelet   string `json:"kubeletVersion"`
-			BootID    string `json:"bootID"`
-			MachineID string `json:"machineID"`
+			Kubelet    string `json:"kubeletVersion"`
+			BootID     string `json:"bootID"`
+			MachineID  string `json:"machineID"`
+			SystemUUID string `json:"systemUUID"`
 		} `json:"nodeInfo"`
 	} `json:"status"`
 }
@@ -136,7 +138,7 @@ func (o *nodeObject) toNode() Node {
 		Name: o.Metadata.Name, UID: o.Metadata.UID,
 		Ready: Unknown, ReadyReason: "it has no Ready condition",
 		Version: o.Status.Info.Kubelet, Cordoned: o.Spec.Unschedulable, CordonedBy: o.Metadata.Managed.CordonManager(),
-		BootID: o.Status.Info.BootID, MachineID: o.Status.Info.MachineID,
+		BootID: o.Status.Info.BootID, MachineID: o.Status.Info.MachineID, SystemUUID: strings.ToLower(o.Status.Info.SystemUUID),
 		Server:   isSet(labels, labelControlPlane) || isSet(labels, labelMaster),
 		EtcdName: annotations[etcdAnnotation+"node-name"],
 		Settings: settingsOfNode(annotations[NodeArgsAnnotation]),

@@ -36,10 +36,10 @@ agent_code=$code
 	exit 0
 fi
 `
+	addressesCheck = "section addresses 5 ip -j addr\n"
 	identityChecks = `section hostname 5 cat /proc/sys/kernel/hostname
 section machine-id 5 cat /etc/machine-id
-section addresses 5 ip -j addr
-read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@hl end boot 0\n' "$boot"
+` + addressesCheck + `read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@hl end boot 0\n' "$boot"
 ` + mountsCheck + systemCheck + guestAgentCheck
 
 	// K3sScript checks k3s itself: its units, files, version, configuration and Needs.
@@ -50,7 +50,7 @@ read -r boot </proc/sys/kernel/random/boot_id && printf '@@hl begin boot\n%s\n@@
 	// NodesCheckScript prints the cluster's CA certificate, and lists the Nodes if a server is active.
 	NodesCheckScript = prologue + FindUnits + "section server-ca 2 cat " + CACerts + "\n" + nodesCheck + "exit 0\n"
 	// ImportScript checks k3s and lists the Nodes, in a VM that may have no k3s and need not be a guest.
-	ImportScript = AdoptedPrologue + prologue + systemCheck + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
+	ImportScript = AdoptedPrologue + prologue + systemCheck + addressesCheck + noK3sCheck + k3sChecks + nodesCheck + "exit 0\n"
 	// IdentityScript checks the names, addresses and mounts of the guest.
 	IdentityScript = prologue + identityChecks + "exit 0\n"
 	// SystemScript checks the results of a boot: hostname, machine id, addresses and cloud-init.

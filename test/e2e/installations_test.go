@@ -111,8 +111,8 @@ exec ssh -F none -i .ssh/id_ed25519 -o UserKnownHostsFile=.ssh/known_hosts root@
 func (w *workstation) mustBeginAFleet() {
 	w.t.Helper()
 	host := w.machines[0].address
-	w.sh("cp " + w.spec + " lab.yaml && hlctl init homelab --controller c1@" + host + " >/dev/null")
-	w.mustSee("hlctl hosts add root@"+host, "pve1 is online.")
+	w.sh("cp " + w.spec + " lab.yaml")
+	w.mustSee("hlctl init root@"+host+" --yes", "Wrote homelab.yaml with a new cluster.")
 	w.sh("hlctl apply -f lab.yaml --yes")
 	w.mustSee("hlctl apply -f lab.yaml", "nothing to do")
 }

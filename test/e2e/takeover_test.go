@@ -76,8 +76,7 @@ func (l *lab) adoptCluster() string {
 	}
 
 	spec = l.writeEditedSpec(spec, func(d doc) { at(d, "defaults")["timeouts"] = doc{"join": "1m", "soak": "1s"} })
-	l.mustDo(0, "guests", "adopt", "control", "-f", spec)
-	l.mustDo(0, "guests", "adopt", "worker", "-f", spec)
+	l.mustApply(spec, 0)
 	l.mustChangeNothing(spec)
 	return spec
 }
@@ -161,9 +160,9 @@ func TestTakeoverGuideLeadsInAndOut(t *testing.T) {
 	g.must("mkdir -p .config/homelab; cp ../hlctl.yaml ../hlctl.ssh_config .config/homelab")
 	l.spec = g.dir + "/homelab.yaml"
 	g.followParts(append(partsOfPage(t, "takeover.md"), partsOfPage(t, "leave.md")...), map[string]func(){
-		"2. Adopt the nodes": func() { g.must(`sed -i 's/^defaults:$/&\n  timeouts: {soak: 1s}/' homelab.yaml`) },
 		"3. Switch off the old tool": func() {
 			l.mustChangeNothing(l.spec)
+			mustWrite(t, l.spec, withDefaults(l.read("reader/homelab.yaml"), "timeouts: {soak: 1s}"))
 			l.inGuest("worker", "! grep x-homelab /etc/fstab")
 		},
 		"Remove homelab": func() {

@@ -218,6 +218,8 @@ type Node struct {
 	OwnCordon bool `protobuf:"varint,80,opt,name=own_cordon,json=ownCordon,proto3" json:"own_cordon,omitempty"`
 	// The machine-id of the machine that reported its status; empty when not known.
 	MachineId string `protobuf:"bytes,50,opt,name=machine_id,json=machineId,proto3" json:"machine_id,omitempty"`
+	// The SMBIOS uuid of that machine, in lower case; empty when not known.
+	SystemUuid string `protobuf:"bytes,51,opt,name=system_uuid,json=systemUuid,proto3" json:"system_uuid,omitempty"`
 	// The keys of the labels that were set with kubectl.
 	LabelsByHand []string `protobuf:"bytes,320,rep,name=labels_by_hand,json=labelsByHand,proto3" json:"labels_by_hand,omitempty"`
 	// The annotations that a new Node of the same guest gets, key=value, sorted.
@@ -339,6 +341,13 @@ func (x *Node) GetOwnCordon() bool {
 func (x *Node) GetMachineId() string {
 	if x != nil {
 		return x.MachineId
+	}
+	return ""
+}
+
+func (x *Node) GetSystemUuid() string {
+	if x != nil {
+		return x.SystemUuid
 	}
 	return ""
 }
@@ -2002,7 +2011,7 @@ var File_homelab_v1_cluster_proto protoreflect.FileDescriptor
 const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"\x18homelab/v1/cluster.proto\x12\n" +
-	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xcb\x03\n" +
+	"homelab.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x15homelab/v1/fact.proto\"\xec\x03\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12&\n" +
@@ -2018,7 +2027,9 @@ const file_homelab_v1_cluster_proto_rawDesc = "" +
 	"\n" +
 	"own_cordon\x18P \x01(\bR\townCordon\x12\x1d\n" +
 	"\n" +
-	"machine_id\x182 \x01(\tR\tmachineId\x12%\n" +
+	"machine_id\x182 \x01(\tR\tmachineId\x12\x1f\n" +
+	"\vsystem_uuid\x183 \x01(\tR\n" +
+	"systemUuid\x12%\n" +
 	"\x0elabels_by_hand\x18\xc0\x02 \x03(\tR\flabelsByHand\x12!\n" +
 	"\vannotations\x18\xc1\x02 \x03(\tR\vannotations\x12$\n" +
 	"\rsettings_yaml\x18\xf4\x03 \x01(\tR\fsettingsYamlJ\x04\b\t\x10\n" +

@@ -2863,9 +2863,11 @@ type K3SLook struct {
 	// How registries.yaml compares with LookRequest.registries_file. Unset if it was not asked.
 	Registries *FileComparison `protobuf:"bytes,1070,opt,name=registries,proto3" json:"registries,omitempty"`
 	// Like token_id, for a token with the user of workers. That user can have the password of the server token too.
-	AgentTokenId  string `protobuf:"bytes,51,opt,name=agent_token_id,json=agentTokenId,proto3" json:"agent_token_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AgentTokenId string `protobuf:"bytes,51,opt,name=agent_token_id,json=agentTokenId,proto3" json:"agent_token_id,omitempty"`
+	// The first IPv4 address of each interface that has one, with its prefix length, by the MAC address in upper case. Only read for an import.
+	InterfaceAddresses map[string]string `protobuf:"bytes,52,rep,name=interface_addresses,json=interfaceAddresses,proto3" json:"interface_addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *K3SLook) Reset() {
@@ -3085,6 +3087,13 @@ func (x *K3SLook) GetAgentTokenId() string {
 		return x.AgentTokenId
 	}
 	return ""
+}
+
+func (x *K3SLook) GetInterfaceAddresses() map[string]string {
+	if x != nil {
+		return x.InterfaceAddresses
+	}
+	return nil
 }
 
 // FileComparison says whether a guest has the content of a file on its host. It has no digest, because viewers could use one
@@ -3984,7 +3993,8 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\x05Mount\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x18\n" +
-	"\amounted\x18\x03 \x01(\bR\amounted\"\xb9\t\n" +
+	"\amounted\x18\x03 \x01(\bR\amounted\"\xde\n" +
+	"\n" +
 	"\aK3sLook\x12(\n" +
 	"\x06looked\x18\x01 \x01(\v2\x10.homelab.v1.FactR\x06looked\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x125\n" +
@@ -4020,7 +4030,11 @@ const file_homelab_v1_guest_proto_rawDesc = "" +
 	"\n" +
 	"registries\x18\xae\b \x01(\v2\x1a.homelab.v1.FileComparisonR\n" +
 	"registries\x12$\n" +
-	"\x0eagent_token_id\x183 \x01(\tR\fagentTokenId\"P\n" +
+	"\x0eagent_token_id\x183 \x01(\tR\fagentTokenId\x12\\\n" +
+	"\x13interface_addresses\x184 \x03(\v2+.homelab.v1.K3sLook.InterfaceAddressesEntryR\x12interfaceAddresses\x1aE\n" +
+	"\x17InterfaceAddressesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"P\n" +
 	"\x0eFileComparison\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12&\n" +
 	"\x05equal\x18\x02 \x01(\v2\x10.homelab.v1.FactR\x05equal\"V\n" +
@@ -4127,7 +4141,7 @@ func file_homelab_v1_guest_proto_rawDescGZIP() []byte {
 }
 
 var file_homelab_v1_guest_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_homelab_v1_guest_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_homelab_v1_guest_proto_goTypes = []any{
 	(Firmware)(0),                 // 0: homelab.v1.Firmware
 	(Backup)(0),                   // 1: homelab.v1.Backup
@@ -4170,17 +4184,18 @@ var file_homelab_v1_guest_proto_goTypes = []any{
 	nil,                           // 38: homelab.v1.Destination.StoragesEntry
 	nil,                           // 39: homelab.v1.VirtualMachine.BackupsEndedEntry
 	nil,                           // 40: homelab.v1.GuestLook.MovingFoldersEntry
-	nil,                           // 41: homelab.v1.VolumeFolders.DisksEntry
-	nil,                           // 42: homelab.v1.GuestSystem.SshKeysEntry
-	(*durationpb.Duration)(nil),   // 43: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 44: google.protobuf.Timestamp
-	(*Fact)(nil),                  // 45: homelab.v1.Fact
-	(*Packages)(nil),              // 46: homelab.v1.Packages
-	(*NodesView)(nil),             // 47: homelab.v1.NodesView
-	(*EtcdView)(nil),              // 48: homelab.v1.EtcdView
-	(*ManifestsView)(nil),         // 49: homelab.v1.ManifestsView
-	(*K3SInstallation)(nil),       // 50: homelab.v1.K3sInstallation
-	(Datastore)(0),                // 51: homelab.v1.Datastore
+	nil,                           // 41: homelab.v1.K3sLook.InterfaceAddressesEntry
+	nil,                           // 42: homelab.v1.VolumeFolders.DisksEntry
+	nil,                           // 43: homelab.v1.GuestSystem.SshKeysEntry
+	(*durationpb.Duration)(nil),   // 44: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 45: google.protobuf.Timestamp
+	(*Fact)(nil),                  // 46: homelab.v1.Fact
+	(*Packages)(nil),              // 47: homelab.v1.Packages
+	(*NodesView)(nil),             // 48: homelab.v1.NodesView
+	(*EtcdView)(nil),              // 49: homelab.v1.EtcdView
+	(*ManifestsView)(nil),         // 50: homelab.v1.ManifestsView
+	(*K3SInstallation)(nil),       // 51: homelab.v1.K3sInstallation
+	(Datastore)(0),                // 52: homelab.v1.Datastore
 }
 var file_homelab_v1_guest_proto_depIdxs = []int32{
 	33, // 0: homelab.v1.Disk.options:type_name -> homelab.v1.Disk.OptionsEntry
@@ -4198,25 +4213,25 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	7,  // 12: homelab.v1.GuestWant.identity:type_name -> homelab.v1.Identity
 	11, // 13: homelab.v1.GuestWant.hardware:type_name -> homelab.v1.Hardware
 	12, // 14: homelab.v1.GuestWant.image:type_name -> homelab.v1.ImageSource
-	43, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
-	43, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
-	43, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
+	44, // 15: homelab.v1.GuestWant.boot_timeout:type_name -> google.protobuf.Duration
+	44, // 16: homelab.v1.GuestWant.cloud_init_timeout:type_name -> google.protobuf.Duration
+	44, // 17: homelab.v1.GuestWant.join_timeout:type_name -> google.protobuf.Duration
 	4,  // 18: homelab.v1.GuestWant.clone:type_name -> homelab.v1.CloneKind
 	7,  // 19: homelab.v1.GuestWant.template:type_name -> homelab.v1.Identity
 	12, // 20: homelab.v1.GuestWant.cdrom:type_name -> homelab.v1.ImageSource
-	43, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
+	44, // 21: homelab.v1.GuestWant.verify_timeout:type_name -> google.protobuf.Duration
 	37, // 22: homelab.v1.GuestWant.mounts:type_name -> homelab.v1.GuestWant.MountsEntry
-	44, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
+	45, // 23: homelab.v1.Task.ended:type_name -> google.protobuf.Timestamp
 	15, // 24: homelab.v1.Loss.volumes:type_name -> homelab.v1.Volume
 	8,  // 25: homelab.v1.Loss.incoming:type_name -> homelab.v1.Disk
 	38, // 26: homelab.v1.Destination.storages:type_name -> homelab.v1.Destination.StoragesEntry
 	5,  // 27: homelab.v1.VirtualMachine.power:type_name -> homelab.v1.Power
 	15, // 28: homelab.v1.VirtualMachine.volumes:type_name -> homelab.v1.Volume
-	45, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
-	45, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
+	46, // 29: homelab.v1.VirtualMachine.guest_agent:type_name -> homelab.v1.Fact
+	46, // 30: homelab.v1.VirtualMachine.readable:type_name -> homelab.v1.Fact
 	8,  // 31: homelab.v1.VirtualMachine.disks:type_name -> homelab.v1.Disk
-	45, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
-	44, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
+	46, // 32: homelab.v1.VirtualMachine.process:type_name -> homelab.v1.Fact
+	45, // 33: homelab.v1.VirtualMachine.process_started:type_name -> google.protobuf.Timestamp
 	14, // 34: homelab.v1.VirtualMachine.last_stop:type_name -> homelab.v1.Task
 	11, // 35: homelab.v1.VirtualMachine.hardware:type_name -> homelab.v1.Hardware
 	18, // 36: homelab.v1.VirtualMachine.drives:type_name -> homelab.v1.Drive
@@ -4224,52 +4239,53 @@ var file_homelab_v1_guest_proto_depIdxs = []int32{
 	21, // 38: homelab.v1.VirtualMachine.template_disk:type_name -> homelab.v1.TemplateDisk
 	11, // 39: homelab.v1.VirtualMachine.running_hardware:type_name -> homelab.v1.Hardware
 	6,  // 40: homelab.v1.VirtualMachine.cloud_init_drive:type_name -> homelab.v1.CloudInitDrive
-	44, // 41: homelab.v1.VirtualMachine.last_restore:type_name -> google.protobuf.Timestamp
+	45, // 41: homelab.v1.VirtualMachine.last_restore:type_name -> google.protobuf.Timestamp
 	31, // 42: homelab.v1.VirtualMachine.failed_backups:type_name -> homelab.v1.FailedBackup
 	39, // 43: homelab.v1.VirtualMachine.backups_ended:type_name -> homelab.v1.VirtualMachine.BackupsEndedEntry
 	7,  // 44: homelab.v1.GuestLook.identity:type_name -> homelab.v1.Identity
-	44, // 45: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
-	45, // 46: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
-	45, // 47: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
-	45, // 48: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
-	45, // 49: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
+	45, // 45: homelab.v1.GuestLook.at:type_name -> google.protobuf.Timestamp
+	46, // 46: homelab.v1.GuestLook.ssh:type_name -> homelab.v1.Fact
+	46, // 47: homelab.v1.GuestLook.guest_agent:type_name -> homelab.v1.Fact
+	46, // 48: homelab.v1.GuestLook.cloud_init:type_name -> homelab.v1.Fact
+	46, // 49: homelab.v1.GuestLook.booted:type_name -> homelab.v1.Fact
 	24, // 50: homelab.v1.GuestLook.k3s:type_name -> homelab.v1.K3sLook
-	43, // 51: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
+	44, // 51: homelab.v1.GuestLook.extra_boot_time:type_name -> google.protobuf.Duration
 	23, // 52: homelab.v1.GuestLook.mounts:type_name -> homelab.v1.Mount
 	40, // 53: homelab.v1.GuestLook.moving_folders:type_name -> homelab.v1.GuestLook.MovingFoldersEntry
-	46, // 54: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
+	47, // 54: homelab.v1.GuestLook.packages:type_name -> homelab.v1.Packages
 	27, // 55: homelab.v1.GuestLook.volume_folders:type_name -> homelab.v1.VolumeFolders
 	32, // 56: homelab.v1.GuestLook.set_aside:type_name -> homelab.v1.SetAsideFiles
-	45, // 57: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
-	45, // 58: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
-	45, // 59: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
-	45, // 60: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
-	45, // 61: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
-	47, // 62: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
-	48, // 63: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
-	45, // 64: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
-	49, // 65: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
-	45, // 66: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
+	46, // 57: homelab.v1.K3sLook.looked:type_name -> homelab.v1.Fact
+	46, // 58: homelab.v1.K3sLook.server_active:type_name -> homelab.v1.Fact
+	46, // 59: homelab.v1.K3sLook.agent_active:type_name -> homelab.v1.Fact
+	46, // 60: homelab.v1.K3sLook.server_data:type_name -> homelab.v1.Fact
+	46, // 61: homelab.v1.K3sLook.agent_data:type_name -> homelab.v1.Fact
+	48, // 62: homelab.v1.K3sLook.nodes:type_name -> homelab.v1.NodesView
+	49, // 63: homelab.v1.K3sLook.etcd:type_name -> homelab.v1.EtcdView
+	46, // 64: homelab.v1.K3sLook.provided:type_name -> homelab.v1.Fact
+	50, // 65: homelab.v1.K3sLook.manifests:type_name -> homelab.v1.ManifestsView
+	46, // 66: homelab.v1.K3sLook.vip_answers:type_name -> homelab.v1.Fact
 	26, // 67: homelab.v1.K3sLook.etcd_disk:type_name -> homelab.v1.EtcdDisk
-	50, // 68: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
-	51, // 69: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
+	51, // 68: homelab.v1.K3sLook.installation:type_name -> homelab.v1.K3sInstallation
+	52, // 69: homelab.v1.K3sLook.datastore:type_name -> homelab.v1.Datastore
 	29, // 70: homelab.v1.K3sLook.system:type_name -> homelab.v1.GuestSystem
 	25, // 71: homelab.v1.K3sLook.registries:type_name -> homelab.v1.FileComparison
-	45, // 72: homelab.v1.FileComparison.equal:type_name -> homelab.v1.Fact
-	43, // 73: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
-	41, // 74: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
-	44, // 75: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
-	30, // 76: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
-	42, // 77: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
-	30, // 78: homelab.v1.GuestSystem.other_mounts:type_name -> homelab.v1.DiskMount
-	44, // 79: homelab.v1.FailedBackup.at:type_name -> google.protobuf.Timestamp
-	44, // 80: homelab.v1.VirtualMachine.BackupsEndedEntry.value:type_name -> google.protobuf.Timestamp
-	28, // 81: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	41, // 72: homelab.v1.K3sLook.interface_addresses:type_name -> homelab.v1.K3sLook.InterfaceAddressesEntry
+	46, // 73: homelab.v1.FileComparison.equal:type_name -> homelab.v1.Fact
+	44, // 74: homelab.v1.EtcdDisk.fsync_p99:type_name -> google.protobuf.Duration
+	42, // 75: homelab.v1.VolumeFolders.disks:type_name -> homelab.v1.VolumeFolders.DisksEntry
+	45, // 76: homelab.v1.FolderDisk.created:type_name -> google.protobuf.Timestamp
+	30, // 77: homelab.v1.GuestSystem.mounts:type_name -> homelab.v1.DiskMount
+	43, // 78: homelab.v1.GuestSystem.ssh_keys:type_name -> homelab.v1.GuestSystem.SshKeysEntry
+	30, // 79: homelab.v1.GuestSystem.other_mounts:type_name -> homelab.v1.DiskMount
+	45, // 80: homelab.v1.FailedBackup.at:type_name -> google.protobuf.Timestamp
+	45, // 81: homelab.v1.VirtualMachine.BackupsEndedEntry.value:type_name -> google.protobuf.Timestamp
+	28, // 82: homelab.v1.VolumeFolders.DisksEntry.value:type_name -> homelab.v1.FolderDisk
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_homelab_v1_guest_proto_init() }
@@ -4286,7 +4302,7 @@ func file_homelab_v1_guest_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_homelab_v1_guest_proto_rawDesc), len(file_homelab_v1_guest_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
