@@ -105,6 +105,7 @@ DIR/homelab-N.yaml beside it when hosts were added).`,
 	f.StringVar(&o.PVE, "pve", "", "cluster (a new lab's): one Proxmox cluster; standalone: each host for itself")
 	f.StringVar((*string)(&o.Layout), "layout", "", "the installer's storages on all hosts of a new lab: dir, zfs, lvm or btrfs (otherwise the first three take turns)")
 	f.BoolVar(&o.LivedIn, "lived-in", false, "give the hosts of a new lab containers, unequal memory, two routers, a NAS, a VLAN and a local resolver")
+	f.BoolVar(&o.HandBuilt, "hand-built", false, "give a new lab three hosts with a router and a k3s cluster that homelab has not built")
 	f.DurationVar(&o.LearnerTick, "learner-tick", 0, "how often etcd learners are promoted (15s for a new lab, as in life)")
 	f.DurationVar(&o.NodeGrace, "node-grace", 0, "until a Node whose kubelet is silent is not Ready (5s for a new lab; 40s in life)")
 	f.IntVar(&o.AgentOutput, "agent-output", 0, "how many bytes of a command's output the guest agent keeps (16777216 for a new lab, as in life)")

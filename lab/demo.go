@@ -23,6 +23,7 @@ type scenario struct {
 	name        string
 	description string // what it shows
 	hosts       int
+	handBuilt   bool
 	play        func(d *demo, ctx context.Context) error
 }
 
@@ -51,6 +52,10 @@ var scenarios = []scenario{
 	{
 		name: "join", description: "guests become a cluster of the pinned version, and the token stays secret",
 		hosts: 3, play: (*demo).joinCluster,
+	},
+	{
+		name: "adopted", description: "init and apply adopt a hand-built cluster, on which the five validation scenarios then pass",
+		hosts: handBuiltHosts, handBuilt: true, play: (*demo).adoptAndValidate,
 	},
 }
 
@@ -132,7 +137,7 @@ func (s scenario) run(ctx context.Context, bin string) (err error) {
 		err = errors.Join(oerr, removeAll(dir))
 	}()
 
-	if err := d.startLab(ctx, s.hosts); err != nil {
+	if err := d.startLab(ctx, s.hosts, "--hand-built="+strconv.FormatBool(s.handBuilt)); err != nil {
 		return err
 	}
 	return s.play(d, ctx)
@@ -145,8 +150,8 @@ type demo struct {
 }
 
 // startLab starts the lab with that many hosts, or adds to it.
-func (d *demo) startLab(ctx context.Context, hosts int) error {
-	r, err := d.call(ctx, "hl-lab", "up", "--dir", d.dir, "--hosts", strconv.Itoa(hosts), "--detach")
+func (d *demo) startLab(ctx context.Context, hosts int, flags ...string) error {
+	r, err := d.call(ctx, "hl-lab", append([]string{"up", "--dir", d.dir, "--hosts", strconv.Itoa(hosts), "--detach"}, flags...)...)
 	if err == nil && r.exit != 0 {
 		err = r.unexpectedError()
 	}

@@ -49,6 +49,16 @@ func (d *demo) newNode(ctx context.Context) error {
 		return err
 	}
 
+	return d.checkOnlyAddsVM(func() error {
+		if err := d.startLab(ctx, 4); err != nil {
+			return err
+		}
+		return d.applyAndWait(ctx, d.path("homelab-4.yaml"), 4)
+	}, "pve4", firstVMID+3, "vmbr0")
+}
+
+// checkOnlyAddsVM checks that add creates one VM on a bridge, perhaps with its template, and touches neither another VM nor another host.
+func (d *demo) checkOnlyAddsVM(add func() error, host string, vmid int, bridge string) error {
 	before, err := d.vmConfigs()
 	if err != nil {
 		return err
@@ -58,10 +68,7 @@ func (d *demo) newNode(ctx context.Context) error {
 		return err
 	}
 
-	if err := d.startLab(ctx, 4); err != nil {
-		return err
-	}
-	if err := d.applyAndWait(ctx, d.path("homelab-4.yaml"), 4); err != nil {
+	if err := add(); err != nil {
 		return err
 	}
 
@@ -74,9 +81,10 @@ func (d *demo) newNode(ctx context.Context) error {
 			return fmt.Errorf("the configuration of %s was touched:\n%s", name, after[name])
 		}
 	}
-	added := "pve4/" + strconv.Itoa(firstVMID+3)
-	if len(after) != len(before)+1 || !strings.Contains(after[added], "bridge=vmbr0") {
-		return fmt.Errorf("there should be one VM more, %s, on vmbr0; there are %v", added, slices.Sorted(maps.Keys(after)))
+	maps.DeleteFunc(after, func(name, text string) bool { return before[name] == "" && strings.Contains(text, "\ntemplate: 1\n") })
+	added := host + "/" + strconv.Itoa(vmid)
+	if len(after) != len(before)+1 || !strings.Contains(after[added], "bridge="+bridge) {
+		return fmt.Errorf("there should be one VM more, %s, on %s; there are %v", added, bridge, slices.Sorted(maps.Keys(after)))
 	}
 
 	all, err := d.programCalls()
@@ -84,7 +92,7 @@ func (d *demo) newNode(ctx context.Context) error {
 		return err
 	}
 	for _, c := range all[len(earlier):] {
-		if c.isMutating() && c.Host != "pve4" {
+		if c.isMutating() && c.Host != host {
 			return fmt.Errorf("another host was touched: %s", c)
 		}
 	}
@@ -95,12 +103,17 @@ func (d *demo) secondRun(ctx context.Context) error {
 	if err := d.applyAndWait(ctx, d.specPath(), 5); err != nil {
 		return err
 	}
+	return d.checkApplyDoesNothing(ctx, d.specPath())
+}
+
+// checkApplyDoesNothing applies a Spec that is applied already.
+func (d *demo) checkApplyDoesNothing(ctx context.Context, spec string) error {
 	earlier, err := d.programCalls()
 	if err != nil {
 		return err
 	}
 
-	second, err := d.apply(ctx, d.specPath())
+	second, err := d.apply(ctx, spec)
 	if err != nil {
 		return err
 	}
@@ -108,7 +121,7 @@ func (d *demo) secondRun(ctx context.Context) error {
 		return fmt.Errorf("the second apply says:\n%s%s", second.stdout, second.stderr)
 	}
 
-	third, err := d.hlctl(ctx, "apply", "-f", d.specPath(), "--yes", "-o", "json")
+	third, err := d.hlctl(ctx, "apply", "-f", spec, "--yes", "-o", "json")
 	if err != nil {
 		return err
 	}

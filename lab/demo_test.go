@@ -81,7 +81,7 @@ func TestDemoListsScenariosAndReportsFailures(t *testing.T) {
 	for _, s := range scenarios {
 		names = append(names, s.name)
 	}
-	const want = "stuck-vm new-node second-run api-closed ssl upgrade restore join"
+	const want = "stuck-vm new-node second-run api-closed ssl upgrade restore join adopted"
 	if got := strings.Join(names, " "); got != want {
 		t.Errorf("scenarios = %q, want %q", got, want)
 	}

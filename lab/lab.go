@@ -30,6 +30,8 @@ type Config struct {
 	Layout Layout `json:"layout,omitempty"`
 	// LivedIn gives the hosts containers, unequal memory, two routers, a NAS, a VLAN and a local resolver.
 	LivedIn bool `json:"livedIn,omitempty"`
+	// HandBuilt gives the hosts a router and a k3s cluster that their owner has built without homelab.
+	HandBuilt bool `json:"handBuilt,omitempty"`
 	// QMCost is real or none: whether simulated programs take the real ones' time.
 	QMCost  string `json:"qmCost"`
 	SSHPort int    `json:"sshPort"`
@@ -56,6 +58,7 @@ type Options struct {
 	PVE         string
 	Layout      Layout
 	LivedIn     bool
+	HandBuilt   bool
 	// LearnerTick is how often a leader of the simulated k3s promotes learners. The default is 15 s, as in real k3s.
 	LearnerTick time.Duration
 	// NodeGrace is the time until a Node whose kubelet does not respond is not Ready. The default is 5 s; real Kubernetes uses 40 s.

@@ -106,6 +106,9 @@ func (l *Lab) setUpHost(i int, name string, now time.Time) error {
 		if l.LivedIn {
 			l.configureLivedIn(i, &cfg)
 		}
+		if l.HandBuilt && i == 1 {
+			putWANOnFirstBridge(&cfg)
+		}
 		if l.Cluster {
 			cfg.Cluster = "lab"
 		}

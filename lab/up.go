@@ -37,9 +37,12 @@ func Up(ctx context.Context, o Options) (*Lab, error) {
 	if settle == 0 {
 		settle = 30 * time.Second
 	}
-	ctx, cancel := context.WithTimeout(ctx, settle)
+	bounded, cancel := context.WithTimeout(ctx, settle)
 	defer cancel()
-	return l, l.awaitReady(ctx)
+	if err := l.awaitReady(bounded); err != nil || !o.HandBuilt {
+		return l, err
+	}
+	return l, l.buildByHand(ctx)
 }
 
 // prepareLab opens or creates a lab, merges the options into its configuration, and saves it.
@@ -70,9 +73,20 @@ func prepareLab(o Options) (*Lab, error) {
 		return nil, fmt.Errorf("the lab in %s has %d controllers, which cannot be changed", o.Dir, l.Controllers)
 	}
 
-	if isNew := l.Hosts == 0; isNew {
+	isNew := l.Hosts == 0
+	if o.HandBuilt && (!isNew || o.LivedIn || o.Layout != "" || cmp.Or(o.Hosts, handBuiltHosts) < handBuiltHosts) {
+		return nil, fmt.Errorf("--hand-built needs a new folder and at least %d hosts, and goes with neither --layout nor --lived-in", handBuiltHosts)
+	}
+	if o.HandBuilt {
+		o.Hosts = cmp.Or(o.Hosts, handBuiltHosts)
+		o.Layout = LayoutZFS
+		o.LearnerTick = cmp.Or(o.LearnerTick, 500*time.Millisecond)
+	}
+
+	if isNew {
 		l.Layout = o.Layout
 		l.LivedIn = o.LivedIn
+		l.HandBuilt = o.HandBuilt
 	}
 	otherLayout := o.Layout != "" && o.Layout != l.Layout
 	newlyLivedIn := o.LivedIn && !l.LivedIn
