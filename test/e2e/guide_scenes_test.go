@@ -5,13 +5,12 @@ package e2e
 import (
 	"strings"
 
-	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/lab/pve"
 	"github.com/homeiac/homelab/lab/pve/node"
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// standIn replaces a command of the guide that needs make, a terminal, a running pod, the internet, or a shell on a real host.
+// standIn replaces a command of the guide that needs make, the internet, or a shell on a real host.
 type standIn struct {
 	command  string // its beginning
 	testedBy string
@@ -22,26 +21,15 @@ func (g *guideReader) standIns() []standIn {
 	l := g.l
 	nothing := func() {}
 	const overSSH = "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"
-	const noPods = "the reader, because nothing runs in the lab's pods"
 	return []standIn{
 		{"make ", "test.TestDistMakeInstallAndUninstall", nothing},
-		{"hlctl init", "cli/setup.TestInitAsksForMissingValuesOnATerminal", func() {
-			g.typeAndSee(g.here.Replace("hlctl init home --controller pve1@192.0.2.11 --from-hosts root@192.0.2.11"), "")
-		}},
-		{"kubectl --context home wait ", noPods, nothing},
-		{"kubectl --context home rollout ", noPods, nothing},
-		{"kubectl --context home exec ", noPods, func() {
-			l.addVolumeIn("default", "server-1", "worker-1", "hello", k3s.StorageDir+"/pvc-hello_default_hello")
-		}},
+		{"git clone ", overSSH, g.joinFleetOfLab},
+		{"cd home", "the reader, whose commands all run in one folder", nothing},
 		{"hlctl notify add --heartbeat ", "a receiver on this machine", func() {
 			g.typeAndSee("hlctl notify add --heartbeat 'http://"+l.notificationReceiver()+"'", "")
 		}},
 		{"hlctl notify add ", "a receiver on this machine", func() {
 			g.typeAndSee("hlctl notify add 'ntfy://"+l.notificationReceiver()+"'", "")
-		}},
-		{"hlctl hosts add root@192.0.2.11", overSSH, func() { // the lab's fleet replaces the one of init
-			g.must(`rm -r .config/homelab/*; cp ../hlctl.yaml .config/homelab; cp ../pki/ca.pem .config/homelab/root-ca.pem`)
-			g.restoreSavedKeys()
 		}},
 		{"hlctl hosts add root@192.0.2.12 root@192.0.2.13", overSSH, func() {
 			l.up("--hosts", "3")
@@ -70,11 +58,6 @@ func (g *guideReader) restoreSavedKeys() {
 func (g *guideReader) scenes() map[string]func() {
 	l := g.l
 	return map[string]func(){
-		"4. Run an application": func() { g.must(`sed -i 's/^  # manifests:/  manifests:/' homelab.yaml`) },
-		"5. Back up the volume": func() {
-			g.addNAS()
-			g.must(`sed -i -E 's/^# (backups:|  storage:)/\1/' homelab.yaml`)
-		},
 		"GitOps: plan on a pull request, apply on a merge": g.runWorkflow,
 		"Your existing VMs": func() {
 			l.qm("pve2", "create", "117", "--name", "media", "--memory", "512", "--scsi0", "local-lvm:4", "--net0", "virtio,bridge=vmbr0")
@@ -101,7 +84,6 @@ func (g *guideReader) scenes() map[string]func() {
 func (g *guideReader) addNAS() {
 	g.l.addExportedNAS()
 	g.enlargeNAS(g.l.hostNames()...)
-	g.must("hlctl volumes") // the lab's files have no birth time, so a backup counts only after homelab has seen the folder
 }
 
 // enlargeNAS lets the hosts see room for the retention, which the lab's default lacks.

@@ -29,14 +29,14 @@ type guidePart struct {
 	language, code string
 }
 
-// guideParts returns the headings and code blocks of all pages, in the order of the guide's index.
+// guideParts returns the headings and code blocks of the pages after the quick start, in the order of the guide's index.
 func guideParts(t *testing.T) (parts []guidePart) {
 	t.Helper()
 	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(readGuidePage(t, "README.md"), -1)
 	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-5 { // leave.md, planned-changes.md, takeover.md and volumes.md have tests of their own
 		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
 	}
-	for _, page := range listed {
+	for _, page := range listed[1:] {
 		parts = append(parts, partsOfPage(t, page[1])...)
 	}
 	return parts
@@ -55,23 +55,13 @@ func partsOfPage(t *testing.T, page string) (parts []guidePart) {
 	return parts
 }
 
-// guideFile returns the block of the guide that shows a whole file.
-func guideFile(t *testing.T, name string) string {
-	t.Helper()
-	for _, part := range guideParts(t) {
-		if strings.HasPrefix(part.code, "# "+name+"\n") {
-			return part.code
-		}
-	}
-	t.Fatalf("the guide has no file %s", name)
-	return ""
-}
-
 // guideReader follows the guide in a lab.
 type guideReader struct {
 	*reader
 	// here turns the guide's addresses, keys and folders into those of the lab.
 	here *strings.Replacer
+	// commands counts those that were followed.
+	commands int
 }
 
 // A reader begins with one host and no keys, writes each file of the guide, and types each command. The output that the guide
@@ -81,6 +71,7 @@ func TestGuideWorksFromFirstPageToLast(t *testing.T) {
 
 	runInParallel(t)
 	g := newGuideReader(newLab(t, options{hosts: 1, more: []string{"--layout", "lvm"}}))
+	g.followQuickStart()
 	g.followParts(guideParts(t), g.scenes())
 	if left, _ := filepath.Glob(g.l.path("pmxcfs/nodes/*/qemu-server/*.conf")); len(left) != 1 || filepath.Base(left[0]) != "117.conf" {
 		t.Errorf("after leaving, only the adopted VM should exist: %v", left)
@@ -123,9 +114,9 @@ func newGuideReader(l *lab) *guideReader {
 ssh-keygen -yf .ssh/id_ed25519 >.ssh/id_ed25519.pub; ssh-keygen -qt ed25519 -N '' -f ../anna
 printf '#!/bin/sh\ncat >secrets/$3\n' >path/gh; chmod +x path/gh`)
 	key := func(file string) string { return strings.Join(strings.Fields(l.read(file))[:2], " ") }
-	return &guideReader{r, strings.NewReplacer(
+	return &guideReader{reader: r, here: strings.NewReplacer(
 		"192.0.2.11", l.net+".1", "192.0.2.12", l.net+".2", "192.0.2.", l.net+".",
-		"--context home", "--context homelab", // the lab's fleet has that name
+		"--context home", "--context homelab", "--take-over home", "--take-over homelab", // the lab's fleet has that name
 		"ssh-ed25519 AAAA... you", key("reader/.ssh/id_ed25519.pub")+" you", "ssh-ed25519 AAAA... anna", key("anna.pub")+" anna",
 		"/mnt/usb", l.path("usb"),
 	)}
@@ -134,6 +125,7 @@ printf '#!/bin/sh\ncat >secrets/$3\n' >path/gh; chmod +x path/gh`)
 // follow types a command, or does in its place what the lab offers.
 func (g *guideReader) follow(command, promised string) {
 	g.l.t.Helper()
+	g.commands++
 	for _, s := range g.standIns() {
 		if strings.HasPrefix(command, s.command) && !strings.Contains(command, "--no-ssh") {
 			g.l.t.Logf("left to %s: %s", s.testedBy, command)
@@ -237,7 +229,9 @@ func TestGuideWorkflowPassesActionlint(t *testing.T) {
 
 // acceptsTheGuidesApplication needs a real API server, because the lab has no Ingresses.
 func (a *apiServer) acceptsTheGuidesApplication(t *testing.T) {
-	r := a.run("k3s kubectl apply --validate=strict -o name -f -", guideFile(t, "hello.yaml"))
+	manifest, err := os.ReadFile("../../examples/hello.yaml")
+	expect.NoError(t, "ReadFile", err)
+	r := a.run("k3s kubectl apply --validate=strict -o name -f -", string(manifest))
 	r.mustExit(t, 0)
 	expect.DeepEqual(t, "objects", strings.Fields(r.stdout), []string{
 		"persistentvolumeclaim/hello", "deployment.apps/hello", "service/hello", "ingress.networking.k8s.io/hello",

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -31,7 +32,7 @@ var notTyped = []struct{ command, by string }{
 	{`hosts (add|upgrade)|hosts remove pve\d( --(ssh|purge|yes)|$)`, "TestHostsAreUpgradedAndRemoved, TestInstallationOfAFirstHost"},
 	{`--from-hosts`, "cli/setup.TestInitFromHosts"},
 	{`--from-api`, "cli/setup.TestInitWritesTheSameSpecOverAPIAndSSH, TestManualCommandsWork, hl-lab demo ssl"},
-	{`^hlctl init$`, "cli/setup.TestInitAsksForMissingValuesOnATerminal"},
+	{`^hlctl init root@`, "TestGuideWorksFromFirstPageToLast, TestDistEachInstallationAddsAHostAndAppliesASpec, hl-lab demo adopted"},
 	{`selftest --to`, "TestSelftestWorksOnANewHostWith4GiBToSpare"},
 	{`hl-agent enrol`, "TestInstallationOfAFirstHost"},
 }
@@ -78,6 +79,8 @@ type reader struct {
 	dir string
 	// timeout is how long one command may take.
 	timeout time.Duration
+	// person is nil unless the commands have a terminal.
+	person *person
 }
 
 func newReader(l *lab) *reader {
@@ -107,6 +110,10 @@ func (r *reader) sh(script string) result {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	if r.person != nil {
+		cmd.Stdin = r.person.tty
+		cmd.Stderr = io.MultiWriter(&stderr, r.person)
+	}
 	began := time.Now()
 	_ = cmd.Run() // the exit code tells
 	res := result{argv: []string{script}, stdout: stdout.String(), stderr: stderr.String(), exit: cmd.ProcessState.ExitCode(), took: time.Since(began)}
