@@ -78,9 +78,10 @@ func (d *demo) adoptCluster(ctx context.Context) error {
 	return nil
 }
 
-// recreateAdoptedWorker stops the worker. One apply must recreate it, with its data disk.
+// recreateAdoptedWorker stops the worker. One apply must recreate it, with its data disk, and without DHCP on its second interface.
 func (d *demo) recreateAdoptedWorker(ctx context.Context) error {
-	const identity = "ip -j addr | grep -o '\"address\":\"bc[^\"]*'; cat /sys/class/dmi/id/product_uuid " + mediaFile
+	// The MAC addresses, a mark for each IPv4 address, the uuid and the file.
+	const identity = `ip -j addr | grep -oE '"address":"[^"]*|"inet"'; cat /sys/class/dmi/id/product_uuid ` + mediaFile
 	before, err := d.runInVM(ctx, mediaWorker, "touch /etc/old-system; "+identity)
 	if err != nil {
 		return err

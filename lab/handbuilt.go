@@ -19,6 +19,7 @@ import (
 )
 
 // A hand-built lab is a homelab that ran k3s before it met homelab. Its nodes use DHCP and a cloud-init snippet of their owner.
+// Two have a second interface without an address.
 const (
 	handBuiltHosts = 3
 	// lanBridge is the LAN's bridge on the first host, where vmbr0 leads to the modem.
@@ -107,7 +108,7 @@ func (l *Lab) startByHand(ctx context.Context, n handBuiltNode) error {
 	case firstServer:
 		more = "--net0 virtio,bridge=" + lanBridge + " --net1 virtio,bridge=vmbr0"
 	case mediaWorker:
-		more += " --scsi1 local-zfs:4"
+		more += " --net1 virtio,bridge=vmbr0 --scsi1 local-zfs:4"
 	}
 	return l.administer(ctx, n.host,
 		fmt.Sprintf(`qm create %d --name %s --memory 2048 --cores 2 --cpu host --agent 1 --onboot 1 --scsihw virtio-scsi-pci --boot order=scsi0

@@ -59,7 +59,7 @@ func firstNetworkData(want *homelabv1.GuestWant, hw *homelabv1.Hardware, snip sn
 	if !want.GetOwnNetworkData() {
 		return "", nil
 	}
-	return snip.networkDataFile().volume, networkData(want, hw.GetNics(), hw.GetDns())
+	return snip.networkDataFile().volume, networkData(want, configuredNics(hw.GetNics(), hw.GetNics()), hw.GetDns())
 }
 
 // networkData returns the text of a guest's network data. A system disk that an undo has brought back keeps its DHCP client id.

@@ -39,8 +39,9 @@ func fullRequest() *driverv1.CreateRequest {
 			DataDisks:  []*homelabv1.Disk{{Slot: "scsi1", Storage: "hdd", SizeBytes: 500*gib + 1}},
 			Nics: []*homelabv1.Nic{
 				{Bridge: "vmbr25gbe", Mac: "BC:24:11:00:00:01", Vlan: 30, Mtu: 9000, Address: "192.168.4.212/24", Gateway: "192.168.4.1"},
-				{Bridge: "vmbr1", Mac: "BC:24:11:00:00:02"},
+				{Bridge: "vmbr1", Mac: "BC:24:11:00:00:02", Network: "iot"},
 				{Bridge: "vmbr2", Mac: "BC:24:11:00:00:03", Address: "10.0.0.5/24"},
+				{Bridge: "vmbr0", Mac: "BC:24:11:00:00:04"},
 			},
 			Dns: []string{"192.168.4.53", "1.1.1.1"}, Pci: []string{"0000:b3:00.0,pcie=1"}, Usb: []string{"host=18d1:9302"},
 			Hookscript: "local:snippets/hook.sh", Startup: &homelabv1.Startup{Order: 2, UpSeconds: 30, DownSeconds: 60},

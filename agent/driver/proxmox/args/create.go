@@ -110,7 +110,11 @@ func newVMArgs(req *driverv1.CreateRequest, system string) []string {
 	}
 
 	for i, n := range hw.GetNics() {
-		argv = append(argv, fmt.Sprintf("--net%d", i), nicValue(n), fmt.Sprintf("--ipconfig%d", i), ipconfigValue(n))
+		argv = append(argv, fmt.Sprintf("--net%d", i), nicValue(n))
+		// A recreation keeps an interface that the Spec lacks. With DHCP, it could put the guest on the WAN.
+		if isUnmanaged := i > 0 && n.GetNetwork()+n.GetAddress()+n.GetAddress6() == ""; !isUnmanaged {
+			argv = append(argv, fmt.Sprintf("--ipconfig%d", i), ipconfigValue(n))
+		}
 	}
 	if len(hw.GetDns()) > 0 {
 		argv = append(argv, "--nameserver", strings.Join(hw.GetDns(), " "))
