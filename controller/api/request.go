@@ -150,8 +150,9 @@ func (s *Service) parseRequest(ctx context.Context, in planFields, waitPolicy fl
 
 	switch {
 	case err != nil:
-	case op == nil:
+	case req.Options.Op == nil:
 		req.Options.Inspection.K3s = s.inspectNodesToAdopt(ctx, req.Spec)
+	case op == nil: // the apply begins with another stage, and its own plan is not shown
 	case op.Maintains(op.Host):
 		err = s.addSpecsOnHost(ctx, &req)
 	case op.Kind == assess.OpAdopt:
