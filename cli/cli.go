@@ -54,7 +54,8 @@ something was skipped, refused or failed, and something else was done or is heal
 		validateCommand(env), planCommand(env), applyCommand(env), updateCommand(env), destroyCommand(env), statusCommand(env), hostsCommand,
 		guestsCommand(env), k3sCommand(env), runsCommand(env), execCommand(env), sshCommand(env), kubeconfigCommand(env), doctorCommand(env), selftestCommand(env), versionCommand(env),
 		backupCommand(env), specCommand(env), whyCommand(env), volumesCommand(env), orphansCommand(env), imagesCommand(env), importCommand(env), pauseCommand(env), resumeCommand(env), notify.Command(env), trust.AuditCommand(env),
-		trust.Command(env), trust.TokenCommand(env), setup.Command(env, hosts.Install), setup.SchemaCommand(env), recovery.Command(env), dashboard.Command(env, readForController),
+		trust.Command(env), trust.TokenCommand(env), setup.Command(env, hosts.Install), setup.SchemaCommand(env),
+		recovery.Command(env), dashboard.Command(env, readForController),
 	)
 	for _, path := range listCommands {
 		list, _, _ := root.Find(strings.Fields(path))

@@ -80,7 +80,8 @@ func (l *Lab) buildByHand(ctx context.Context) error {
 		return err
 	}
 
-	const mount = "mkfs.ext4 -q /dev/sdb; mkdir -p /srv/media; echo '/dev/sdb /srv/media ext4 defaults 0 2' >>/etc/fstab; mount /srv/media; echo films >" + mediaFile
+	const mount = "mkfs.ext4 -q /dev/sdb; mkdir -p /srv/media; echo '/dev/sdb /srv/media ext4 defaults 0 2' >>/etc/fstab; " +
+		"mount /srv/media; echo films >" + mediaFile
 	if _, err := l.runInVM(ctx, mediaWorker, mount); err != nil {
 		return err
 	}
@@ -98,7 +99,10 @@ func (l *Lab) startByHand(ctx context.Context, n handBuiltNode) error {
 	}
 	root := l.hostRoot(n.host)
 	snippet := fmt.Appendf(nil, ownersSnippet, n.name, bytes.TrimSpace(key))
-	err = errors.Join(writeFile(filepath.Join(root, "var/lib/vz/snippets", n.name+".yaml"), snippet, 0o644), writeFile(filepath.Join(root, "root/lab.img"), image, 0o644))
+	err = errors.Join(
+		writeFile(filepath.Join(root, "var/lib/vz/snippets", n.name+".yaml"), snippet, 0o644),
+		writeFile(filepath.Join(root, "root/lab.img"), image, 0o644),
+	)
 	if err != nil {
 		return err
 	}

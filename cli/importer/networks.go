@@ -157,7 +157,8 @@ func (s *site) whyNoNetwork(vm VM) string {
 	if _, ok := s.segmentOf(vm, nics[0]); ok {
 		return ""
 	}
-	return fmt.Sprintf("the subnet on its bridge %s is unknown; start the VM and its QEMU guest agent, or add that network and bridge to the Spec", nics[0].GetBridge())
+	return fmt.Sprintf("the subnet on its bridge %s is unknown; start the VM and its QEMU guest agent, or add that network and bridge to the Spec",
+		nics[0].GetBridge())
 }
 
 // assignedBridge returns the bridge that the plan would assign to a host for a segment, or "".

@@ -65,7 +65,8 @@ func TestVMWithoutAValidEntryIsSkipped(t *testing.T) {
 
 	im, text, err := merge(t, short+"protect: [102]\n", FleetInventory(status()), unknown, protected, vmWithK3s(103, homelabv1.Role_ROLE_AGENT, "", ""))
 	expect.NoError(t, "Merged", err)
-	expect.Contains(t, strings.Join(im.Skipped, "\n"), "VM 101 on pve1: the subnet on its bridge vmbr7 is unknown", "VM 102 on pve1: VMID 102 is listed under protect")
+	expect.Contains(t, strings.Join(im.Skipped, "\n"),
+		"VM 101 on pve1: the subnet on its bridge vmbr7 is unknown", "VM 102 on pve1: VMID 102 is listed under protect")
 	expect.DeepEqual(t, "guests", parsed(t, text).Spec.GuestNames(), []string{"vm103"})
 }
 

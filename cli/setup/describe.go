@@ -66,7 +66,8 @@ func (in *installation) observe(ctx context.Context) (*firstspec.Found, []import
 		return nil, nil, err
 	}
 	if name := status.GetSpec(); len(status.GetGuests()) > 0 {
-		return nil, nil, fmt.Errorf("fleet %s already has the Spec %s, so no other was written\n  to get its file back: hlctl spec > %s", in.setup.fleet, name, in.setup.spec)
+		return nil, nil, fmt.Errorf("fleet %s already has the Spec %s, so no other was written\n  to get its file back: hlctl spec > %s",
+			in.setup.fleet, name, in.setup.spec)
 	}
 	found, err := observedHosts(in.from.found, status)
 	if err != nil {
@@ -96,7 +97,8 @@ func observedHosts(read *firstspec.Found, status *controllerv1.StatusResponse) (
 	for _, h := range read.Hosts {
 		agent := onlineAgentOf(h, status)
 		if !fact.IsYes(agent.GetObservation().GetVmsKnown()) {
-			return nil, fmt.Errorf("the VMs on %s cannot be listed, so no Spec was written\n  to see why: hlctl hosts\n  then run the same hlctl init again", h.Name)
+			return nil, fmt.Errorf("the VMs on %s cannot be listed, so no Spec was written\n  to see why: hlctl hosts\n  then run the same hlctl init again",
+				h.Name)
 		}
 		known[agent] = h
 	}

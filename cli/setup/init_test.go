@@ -52,7 +52,8 @@ func (f *initRig) runOn(t terminal.Terminal, in string, args ...string) clitest.
 	t.Now = time.Now
 	t.Columns = 80
 	a := command.New(&t)
-	code := a.Run(f.Context(), clitest.Root(a, initCommand(a, f.install, fromHosts{dial: dialRemote, probeAPIPort: nothingListens}), SchemaCommand(a)), append([]string{"--config", filepath.Join(f.dir, "conf", "hlctl.yaml")}, args...))
+	root := clitest.Root(a, initCommand(a, f.install, fromHosts{dial: dialRemote, probeAPIPort: nothingListens}), SchemaCommand(a))
+	code := a.Run(f.Context(), root, append([]string{"--config", filepath.Join(f.dir, "conf", "hlctl.yaml")}, args...))
 	return clitest.Result{Code: code, Out: out.String(), Err: errw.String()}
 }
 

@@ -131,7 +131,8 @@ func (in *installation) findFleet(ctx context.Context) (status *controllerv1.Sta
 	if len(config.Contexts) == 0 {
 		first := in.from.found.Hosts[0]
 		if !first.Address.IsValid() {
-			return nil, false, fmt.Errorf("the address of %s is unknown, so nothing was created\n  name it: hlctl init %s --controller %[1]s@IP", first.Name, defaultFleet)
+			return nil, false, fmt.Errorf("the address of %s is unknown, so nothing was created\n  name it: hlctl init %s --controller %[1]s@IP",
+				first.Name, defaultFleet)
 		}
 		f.fleet = defaultFleet
 		f.controller = first.Name

@@ -21,10 +21,12 @@ func TestApplyAdoptsOnlyANodeThatNamesItsVM(t *testing.T) {
 		"another VMID":           blocks("hlctl guests adopt control", func(s *story) { entry(s).VMID = 101 }),
 		"no role":                blocks("hlctl guests adopt control", func(s *story) { entry(s).K3s = nil }),
 		"another node name":      blocks("the Spec does not say so", func(s *story) { entry(s).K3s.Name = "other" }),
-		"another cluster":        blocks("not known to be part of this Spec's cluster", func(s *story) { s.want.Cluster = &homelabv1.ClusterRecord{CaHash: "def"} }),
-		"a marker":               blocks("is not a guest of this fleet", func(s *story) { vm(s).Mark = "hl1:other" }),
-		"no guest agent":         blocks("install and start qemu-guest-agent", func(s *story) { vm(s).GuestAgent = fact.No("no response") }),
-		"nobody saw the plan":    blocks("is not adopted yet", func(s *story) { s.want.Inspection = assess.Inspection{} }),
+		"another cluster": blocks("not known to be part of this Spec's cluster", func(s *story) {
+			s.want.Cluster = &homelabv1.ClusterRecord{CaHash: "def"}
+		}),
+		"a marker":            blocks("is not a guest of this fleet", func(s *story) { vm(s).Mark = "hl1:other" }),
+		"no guest agent":      blocks("install and start qemu-guest-agent", func(s *story) { vm(s).GuestAgent = fact.No("no response") }),
+		"nobody saw the plan": blocks("is not adopted yet", func(s *story) { s.want.Inspection = assess.Inspection{} }),
 		"our VM has lost its marker": blocks("to restore the marker", func(s *story) {
 			s.want.Guests = map[string]records.Guest{"control": {Name: "control", Host: "pve1", VMID: 105, UUID: vm(s).GetUuid(), Generation: 1}}
 		}),

@@ -52,7 +52,8 @@ func (s *site) drawVM(t *rapid.T, host, bridge string, vlan int32) {
 	n := int32(len(s.probes))
 	vmid := 100 + n
 	address := fmt.Sprintf("%s.%d", map[int32]string{0: "192.0.2", 30: "198.51.100"}[vlan], 100+n)
-	nics := []*homelabv1.Nic{{Bridge: bridge, Vlan: vlan, Mac: fmt.Sprintf("BC:24:11:00:00:%02X", n), Mtu: rapid.SampledFrom([]int32{0, 0, 1400}).Draw(t, "mtu")}}
+	mtu := rapid.SampledFrom([]int32{0, 0, 1400}).Draw(t, "mtu")
+	nics := []*homelabv1.Nic{{Bridge: bridge, Vlan: vlan, Mac: fmt.Sprintf("BC:24:11:00:00:%02X", n), Mtu: mtu}}
 	if rapid.Bool().Draw(t, "static") {
 		nics[0].Address = address + "/24"
 	}

@@ -48,7 +48,9 @@ func (g *guideReader) followQuickStart() {
 		},
 		"4. Back up the volume": func() {
 			g.l.addVolumeIn("default", "server-1", "worker-1", "hello", k3s.StorageDir+"/pvc-hello_default_hello") // nothing runs in the lab's pods
-			g.must("hlctl volumes")                                                                                // the lab's files have no birth time, so a backup counts only after homelab has seen the folder
+
+			// The lab's files have no birth time, so a backup counts only after homelab has seen the folder.
+			g.must("hlctl volumes")
 		},
 	})
 
