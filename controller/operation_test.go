@@ -402,8 +402,8 @@ func TestForeignVMIsAdoptedAndNotCountedAsOurs(t *testing.T) {
 	if !status.GetGuests()[0].GetAdopted() {
 		t.Error("status.Guests[0].Adopted = false, want true")
 	}
-	if got := status.GetGuests()[0].GetPolicy(); got != "report" {
-		t.Errorf("status.Guests[0].Policy = %q, want report", got)
+	if got := status.GetGuests()[0].GetPolicy(); got != "repair" {
+		t.Errorf("status.Guests[0].Policy = %q, want repair, because it is a node", got)
 	}
 }
 
