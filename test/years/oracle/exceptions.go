@@ -12,7 +12,7 @@ var (
 		"A guest is stopped **on purpose** only after `guests stop`, `hosts drain`, `state: stopped`, or a shutdown in Proxmox."}
 	HealOff = Exception{"reference/repair.md",
 		"homelab repairs a guest that has crashed or hangs when you run `apply`, or by itself with `heal: auto`."}
-	ReportPolicy = Exception{"reference/repair.md", "The default is `repair`, or `report` for an adopted VM."}
+	ReportPolicy = Exception{"reference/repair.md", "The default is `repair`, or `report` for an adopted VM outside the cluster."}
 	Paused       = Exception{"guide/maintenance.md", "Do not use `hlctl pause`, which also stops automatic repair."}
 	LostVM       = Exception{"reference/guests.md", "Automatic repair restores nothing."}
 	Recovered    = Exception{"guide/recovery.md", "Apply the file of each Spec. Until then, automatic repair is suspended"}
