@@ -35,6 +35,10 @@ func (*fakeService) Status(context.Context, *controllerv1.StatusRequest) (*contr
 	return &controllerv1.StatusResponse{Fleet: "home"}, nil
 }
 
+func (*fakeService) ListRuns(context.Context, *controllerv1.ListRunsRequest) (*controllerv1.ListRunsResponse, error) {
+	return new(controllerv1.ListRunsResponse), nil
+}
+
 func (s *fakeService) Pause(ctx context.Context, _ *controllerv1.PauseRequest) (*controllerv1.PauseResponse, error) {
 	id, err := rpc.PeerIdentity(ctx)
 	s.mu.Lock()
