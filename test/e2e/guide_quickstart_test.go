@@ -101,7 +101,7 @@ type person struct {
 }
 
 func (p *person) Write(output []byte) (int, error) {
-	answer := ""
+	var answer string
 	switch {
 	case bytes.HasSuffix(output, []byte("[y/N] ")):
 		answer = "y"
