@@ -253,7 +253,13 @@ func TestJobNeitherGainsNorLosesAVMThatTheOwnerExcludes(t *testing.T) {
 	w.apply(t)
 	expect.DeepEqual(t, "VMIDs after the owner has excluded both", w.job().GetVmids(), []int32{200})
 
-	w.Spec.Guests["worker-1"].Own["backup"] = true
+	worker := w.Spec.Guests["worker-1"]
+	worker.Own["backup"] = true
+	worker.DefaultsExclude = true
+	w.apply(t)
+	expect.DeepEqual(t, "VMIDs if that key only undoes the defaults", w.job().GetVmids(), []int32{200})
+
+	worker.DefaultsExclude = false
 	w.apply(t)
 	expect.DeepEqual(t, "VMIDs with backup: include", w.job().GetVmids(), []int32{200, 201})
 }

@@ -108,6 +108,7 @@ func (r *guestReader) readGuest(e entry, path string, base guestEntry) guestEntr
 	g := one.guest
 	m := r.readMapping(e.value, path)
 	one.defaults = base.node
+	g.DefaultsExclude = !base.guest.Backup
 	g.Own = make(map[string]bool, len(m.order))
 	m.known = append(m.known, "count") // countExpander has read it, but it may be misspelt
 	for _, key := range m.order {
