@@ -14,20 +14,28 @@ import (
 // typedInDocs finds the arguments of hlctl in a line of a code block, and between backticks.
 var typedInDocs = regexp.MustCompile("(?m)(?:^(?: {4,}|\\$ )?|`)hlctl ([^`\n#|>;&[\\\\]+)")
 
-// Each command that the manual shows exists, and takes its flags. Those in code blocks also run, in test/e2e.
+// Each command that the manual or the help shows exists, and takes its flags. Those in code blocks also run, in test/e2e.
 func TestHlctlAcceptsEveryCommandInTheDocs(t *testing.T) {
 	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	found := 0
+	texts := map[string]string{}
 	for _, page := range append(pages, "../README.md", "../SECURITY.md", "../docs/architecture.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, m := range typedInDocs.FindAllStringSubmatch(string(text), -1) {
+		texts[page] = string(text)
+	}
+	for _, c := range documentedCommands(wholeTree(t)) {
+		texts["the help of "+c.CommandPath()] = strings.ReplaceAll("\n"+c.Example, "\n  ", "\n")
+	}
+
+	found := 0
+	for page, text := range texts {
+		for _, m := range typedInDocs.FindAllStringSubmatch(text, -1) {
 			if strings.HasSuffix(m[1], ".") {
 				continue // a sentence that begins with hlctl
 			}

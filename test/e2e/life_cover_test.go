@@ -33,20 +33,18 @@ func TestLifeHasEveryCommandAndFault(t *testing.T) {
 		events.Write(text)
 	}
 
-	reference, err := os.ReadFile("../../docs/reference/commands.md")
-	if err != nil {
-		t.Fatal(err)
+	all := hlctlCommands(t)
+	faults := regexp.MustCompile(`(?m)^ +([a-z0-9-]+) +(?:HOST|GUEST|controller-N)`)
+	for _, m := range faults.FindAllStringSubmatch(run(t, "hl-lab", "fault", "--help").stdout, -1) {
+		all = append(all, m[1])
 	}
-	all := slices.Concat(
-		regexp.MustCompile(`(?m)^#+ hlctl (.+)$`).FindAllStringSubmatch(string(reference), -1),
-		regexp.MustCompile(`(?m)^ +([a-z0-9-]+) +(?:HOST|GUEST|controller-N)`).FindAllStringSubmatch(run(t, "hl-lab", "fault", "--help").stdout, -1))
 	if len(all) < 100 {
 		t.Fatalf("only %d commands and faults were found", len(all))
 	}
 
-	for _, m := range all {
-		if !slices.Contains(notInALife, m[1]) && !strings.Contains(events.String(), `"`+m[1]) {
-			t.Errorf("no event has %s", m[1])
+	for _, name := range all {
+		if !slices.Contains(notInALife, name) && !strings.Contains(events.String(), `"`+name) {
+			t.Errorf("no event has %s", name)
 		}
 	}
 }

@@ -50,7 +50,7 @@ var (
 	confirmation = regexp.MustCompile(`(?:confirm with|confirm its name:|confirmed by name:\s+hlctl .*) (--(?:yes|new-spec).*)`)
 )
 
-// codeOf returns the lines of a page's code blocks, without comments. Of the reference, only the examples.
+// codeOf returns the lines of a page's code blocks, without comments.
 func codeOf(t *testing.T, page string) (lines []string) {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -58,7 +58,6 @@ func codeOf(t *testing.T, page string) (lines []string) {
 		t.Fatal(err)
 	}
 	fence := ""
-	reference := filepath.Base(page) == "commands.md"
 	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
 		code, _, _ := strings.Cut(strings.TrimSpace(line), "  #")
 		switch {
@@ -66,9 +65,36 @@ func codeOf(t *testing.T, page string) (lines []string) {
 			fence = code
 		case code == "```":
 			fence = ""
-		case fence == "```sh", !reference && (fence != "" || strings.HasPrefix(line, "    ")):
+		case fence != "", strings.HasPrefix(line, "    "):
 			lines = append(lines, strings.TrimSpace(strings.TrimPrefix(code, "$ ")))
 		}
+	}
+	return lines
+}
+
+// hlctlCommands returns the names of all commands, such as "k3s restore". A test of package cli keeps their list complete.
+func hlctlCommands(t *testing.T) (names []string) {
+	t.Helper()
+	for _, m := range regexp.MustCompile("(?m)^- `hlctl (.+?)`").FindAllStringSubmatch(readGuidePage(t, "../reference/commands.md"), -1) {
+		names = append(names, m[1])
+	}
+	return names
+}
+
+// examplesInHelp returns the examples in the help of all commands, without comments.
+func examplesInHelp(t *testing.T) (lines []string) {
+	t.Helper()
+	for _, name := range hlctlCommands(t) {
+		_, examples, _ := strings.Cut(run(t, "hlctl", strings.Fields("help "+name)...).stdout, "\nExamples:\n")
+		examples, _, _ = strings.Cut(examples, "\n\n")
+		for line := range strings.Lines(strings.ReplaceAll(examples, "\\\n", "")) {
+			code, _, _ := strings.Cut(strings.TrimSpace(line), "  #")
+			lines = append(lines, strings.TrimSpace(code))
+		}
+	}
+
+	if len(lines) < 100 {
+		t.Fatalf("only %d examples were found", len(lines))
 	}
 	return lines
 }
@@ -183,7 +209,7 @@ func TestManualOfTheLabWorks(t *testing.T) {
 	}
 }
 
-// Every other command of the README and the reference is typed in a lab. One that changes VMs runs up to its question,
+// Every other command of the README, the reference and the help is typed in a lab. One that changes VMs runs up to its question,
 // so that it does not spoil the next. The test of the guide carries its commands out.
 func TestManualCommandsWork(t *testing.T) {
 	runInParallel(t)
@@ -240,7 +266,11 @@ func manualCommands(t *testing.T) []string {
 
 	var first, late, last []string
 	for _, page := range append(pages, "../../README.md") {
-		for _, line := range codeOf(t, page) {
+		lines := codeOf(t, page)
+		if filepath.Base(page) == "commands.md" {
+			lines = examplesInHelp(t)
+		}
+		for _, line := range lines {
 			other := slices.IndexFunc(notTyped, func(n struct{ command, by string }) bool { return regexp.MustCompile(n.command).MatchString(line) })
 			switch {
 			case !ours.MatchString(line), slices.Contains(slices.Concat(first, late, last), line):

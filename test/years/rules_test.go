@@ -40,8 +40,8 @@ func TestEachCommandThatChangesSomethingIsAnEventOrHasAReason(t *testing.T) {
 	page, err := os.ReadFile("../../docs/reference/commands.md") // a test of package cli keeps it complete
 	expect.NoError(t, "read the commands", err)
 	var commands []string
-	for _, heading := range regexp.MustCompile(`(?m)^#+ hlctl (.+)$`).FindAllSubmatch(page, -1) {
-		commands = append(commands, string(heading[1]))
+	for _, line := range regexp.MustCompile("(?m)^- `hlctl (.+?)`").FindAllSubmatch(page, -1) {
+		commands = append(commands, string(line[1]))
 	}
 
 	covered := slices.Clone(readingCommands)
