@@ -33,7 +33,7 @@ type guidePart struct {
 func guideParts(t *testing.T) (parts []guidePart) {
 	t.Helper()
 	listed := regexp.MustCompile(`(?m)^\| \d\. \[.*?\]\((.*?)\)`).FindAllStringSubmatch(readGuidePage(t, "README.md"), -1)
-	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-5 { // leave.md, planned-changes.md, takeover.md and volumes.md have tests of their own
+	if all, _ := filepath.Glob(guideFolder + "*.md"); len(listed) != len(all)-6 { // the pages without a number have tests of their own
 		t.Fatalf("the index lists %d pages, and the folder has %v", len(listed), all)
 	}
 	for _, page := range listed[1:] {

@@ -30,12 +30,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 	l.mustApply(l.spec, 0)
 	l.addVolume("k3s-1", "k3s-1", "photos", restoredFolder)
 	l.inGuest("web", `mkdir /srv/www && echo old >"/srv/www/it's a page"`)
-	l.eventually("a backup has the claim", func() (bool, string) { // a backup counts from the second after homelab has seen the folder
-		l.hlctl("volumes")
-		l.fault("backup-job", "pve1")
-		listed := l.hlctl("volumes", "ls", "apps/photos").stdout
-		return strings.Contains(listed, "nas:backup/"), listed
-	})
+	l.awaitBackupOfClaim("apps/photos")
 
 	messages := l.receiveNotifications("has failed its test") // for all stages, because an undelivered notification is a problem
 	l.stage("a test keeps the last good backup", func(l *lab) { lastGoodBackupIsKept(l, messages) })
@@ -53,6 +48,7 @@ func TestFilesComeBackAndNothingIsLeft(t *testing.T) {
 		expect.Equal(l.t, "exit code", restore.wait().exit, 0)
 	})
 	l.stage("the restore of a VM finishes after a repair on its host", restoreOfAVMFinishesAfterARepair)
+	l.stage("the commands for each loss", commandsOfTheLostPageWork)
 }
 
 func filesComeBack(l *lab) {
