@@ -101,6 +101,13 @@ var losses = []disaster{
 		offSite := d.copyOwnBackups()
 		d.replaceSSD("lvm")
 		d.recoverOverSSH("--from", offSite)
+
+		var status string
+		d.eventually("status offers to restore the VMs", func() (bool, string) {
+			status = d.hlctl("status").stdout
+			return strings.Contains(status, "to restore the VM"), status
+		})
+		expect.Absent(d.t, status, "k3s restore")
 	}},
 	{name: "dead SSD with our backup, and swapped VMIDs", commands: 3, strike: func(d *drill) {
 		offSite := d.copyOwnBackups()

@@ -94,6 +94,9 @@ func (j *judge) judgeSpec(s *controllerv1.StatusResponse) {
 	j.judgeNodes()
 	j.judgeAddOns()
 	j.judgeApplications()
+	if s.GetSpecState().GetRecovered() {
+		j.dropClusterRestores(j.all[first:])
+	}
 
 	name := NameAmongSeveral(s)
 	for _, p := range j.all[first:] {

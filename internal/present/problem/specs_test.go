@@ -5,6 +5,8 @@ import (
 	"time"
 
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/remediation"
 )
 
 func TestProblemsOfSeveralClustersStaySeparate(t *testing.T) {
@@ -38,6 +40,34 @@ func TestRecoveredSpecIsAppliedFromItsOwnFile(t *testing.T) {
 		got := Of(status, time.Time{}).Filter(func(p Problem) bool { return p.Kind == SpecRecovered })
 		if len(got) != 1 || got[0].Fix.Line() != "hlctl apply -f "+want {
 			t.Errorf("%q: problems = %+v, want one whose fix applies %s", file, got, want)
+		}
+	}
+}
+
+func TestRecoveredClusterWithBackupsOfItsVMsNeedsOnlyApply(t *testing.T) {
+	t.Parallel()
+	apply := remediation.ToProtos([]remediation.Fix{remediation.Apply.To("to restore the VM")})
+	restore := &controllerv1.Advice{WaysOut: remediation.ToProtos([]remediation.Fix{remediation.RestoreSnapshot("to restore the cluster")})}
+	const applyLine, restoreLine = "hlctl apply", "hlctl k3s snapshot ls"
+
+	for name, tc := range map[string]struct {
+		recovered      bool
+		toRestore      []*homelabv1.WayOut
+		fix, otherwise string
+	}{
+		"recovered":                  {true, apply, applyLine, ""},
+		"recovered without a backup": {true, nil, restoreLine, ""},
+		"not recovered":              {false, apply, applyLine, restoreLine},
+	} {
+		status := &controllerv1.StatusResponse{
+			Fleet: "home", Spec: "home", SpecState: &controllerv1.SpecState{Recovered: tc.recovered},
+			Guests:  []*controllerv1.GuestStatus{{Name: "server", Voter: true, ToRestore: tc.toRestore}},
+			Cluster: &controllerv1.ClusterStatus{Lost: "all control plane nodes are gone"},
+			Advice:  map[string]*controllerv1.Advice{string(ClusterLost): restore},
+		}
+		got := Of(status, time.Time{}).Filter(func(p Problem) bool { return p.Kind == ClusterLost })
+		if len(got) != 1 || got[0].Fix.Line() != tc.fix || got[0].Else.Line() != tc.otherwise {
+			t.Errorf("%s: problems = %+v, want one with the fixes %q and %q", name, got, tc.fix, tc.otherwise)
 		}
 	}
 }

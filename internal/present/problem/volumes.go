@@ -135,3 +135,27 @@ func (j *judge) offerServerBackups(p *Problem) {
 		}
 	}
 }
+
+// dropClusterRestores leaves apply as the only fix if it brings a lost cluster back from the backups of its VMs. After a recovery,
+// that is the next step in any case, and the restore of a snapshot would bring back no files.
+func (j *judge) dropClusterRestores(problems []*Problem) {
+	lost := j.find(j.label, ClusterLost)
+	if lost == nil || !lost.Fix.IsPlain(remediation.Apply) {
+		return
+	}
+
+	for _, p := range problems {
+		if restoresCluster(p.Else) {
+			p.Else = remediation.Fix{}
+		}
+		if restoresCluster(p.Fix) {
+			p.Fix = lost.Fix
+			p.Else = remediation.Fix{}
+		}
+	}
+}
+
+// restoresCluster reports whether any step of a fix restores an etcd snapshot.
+func restoresCluster(fix remediation.Fix) bool {
+	return fix.Command == remediation.Restore || (fix.Next != nil && restoresCluster(*fix.Next))
+}
