@@ -19,8 +19,8 @@ func pauseCommand(env *command.Env) *cobra.Command {
 Automatic repairs, snapshots and updates stop too. status, plan and why still work. All
 users see the reason.
 
-pause cancels a running or waiting command, and resume does not restart it. Unlike
-Ctrl-C, pause does not start the guests that the command has stopped.`,
+pause cancels a running or waiting command, and resume does not restart it. The
+guests that the command has stopped temporarily start again.`,
 		Example: "  hlctl pause\n  hlctl pause replacing the switch",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			resp, err := command.AskAnyVersion(cmd.Context(), env, client.Controller.Pause, &controllerv1.PauseRequest{Reason: strings.Join(args, " ")})
