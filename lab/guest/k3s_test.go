@@ -171,12 +171,13 @@ func comparableNodes(t *testing.T, list []byte) []k3s.Node {
 		if n.Heartbeat.IsZero() {
 			t.Errorf("%s has no heartbeat", n.Name)
 		}
-		if n.BootID == "" || n.MachineID == "" {
-			t.Errorf("%s: boot ID %q, machine ID %q, want both", n.Name, n.BootID, n.MachineID)
+		if n.BootID == "" || n.MachineID == "" || n.SystemUUID == "" {
+			t.Errorf("%s: boot ID %q, machine ID %q, system UUID %q, want all three", n.Name, n.BootID, n.MachineID, n.SystemUUID)
 		}
 		n.Heartbeat = time.Time{}
 		n.BootID = ""
 		n.MachineID = ""
+		n.SystemUUID = ""
 		n.Settings = "" // the recorded cluster had other flags
 	}
 	return nodes
