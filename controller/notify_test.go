@@ -15,6 +15,7 @@ import (
 	"github.com/homeiac/homelab/controller/store"
 	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/present/problem"
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -106,4 +107,20 @@ func TestHealNotifiesOfItsRepairUnlessPaused(t *testing.T) {
 	})
 	f.clock.advance(time.Minute)
 	awaitText("It has a new system disk; the old one was")
+}
+
+func TestPauseDuringACheckAnnouncesNoRepair(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t, hostNames(3)...)
+	f.tune = func(c *Controller) { c.watcher.ObserveEvery = time.Hour }
+	c := f.startController()
+	c.apply(t.Context(), specWithAutoHeal(), "", true).mustBeComplete(t)
+
+	f.stopSecondServer()
+	sp := must(c.LastSpec(t.Context()))
+	state := must(c.ReadState(t.Context(), sp, rpc.ProbeGuests))
+	expect.DeepEqual(t, "the guests to heal", c.reconciler.GuestsToHeal(t.Context(), sp, state), []string{"k3s-2"})
+
+	c.pauseNow(t, "not now")
+	expect.None(t, "the guests to heal in a pause", c.reconciler.GuestsToHeal(t.Context(), sp, state))
 }

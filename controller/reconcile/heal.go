@@ -30,10 +30,15 @@ func (r *Reconciler) Heal(ctx context.Context, sp *spec.Spec, w fleet.State) {
 }
 
 // GuestsToHeal returns the guests that Heal works on, now or after its pause between two attempts, if the Spec may heal.
-func (r *Reconciler) GuestsToHeal(sp *spec.Spec, w fleet.State) (guests []string) {
+func (r *Reconciler) GuestsToHeal(ctx context.Context, sp *spec.Spec, w fleet.State) (guests []string) {
+	// The state has the pause from before its observation. A user may have paused and stopped a guest since then.
+	if paused, err := r.fleet.PauseReason(ctx); err != nil || paused != "" {
+		return nil
+	}
+
 	w.Request = fleet.PlanOptions{Heal: true}
 	p := r.planner.Make(sp, w)
-	if w.Paused != "" || len(p.GetByName()) > 0 {
+	if len(p.GetByName()) > 0 {
 		return nil
 	}
 
