@@ -43,7 +43,7 @@ func (h *Host) LocateArchive(volid string) (archive.Location, error) {
 // describeBackupServer follows PVE/Storage/PBSPlugin.pm and PVE/PBSClient.pm.
 func (h *Host) describeBackupServer(s parse.StorageConfig, snapshot string) (*archive.Server, error) {
 	secrets := h.Path("etc/pve/priv/storage", s.Name)
-	text, err := os.ReadFile(secrets + ".pw")
+	text, err := readFile(secrets + ".pw")
 	if err != nil {
 		return nil, err
 	}

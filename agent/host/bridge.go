@@ -25,7 +25,7 @@ func (h *Host) bridges() ([]*homelabv1.Bridge, *homelabv1.Fact) {
 		return nil, fact.Unknownf("%s", h.errorText(err))
 	}
 
-	sdn, _ := os.ReadFile(h.Path(parse.VNetsFile)) // missing without SDN
+	sdn, _ := readFile(h.Path(parse.VNetsFile)) // missing without SDN
 	configured := h.interfacesFiles()
 	// In sysfs, an Open vSwitch bridge looks like any other interface.
 	vnets := parse.VNets(sdn)
@@ -70,7 +70,7 @@ func (h *Host) interfacesFiles() []byte {
 	files, _ := filepath.Glob(h.Path("etc/network/interfaces.d/*")) // the pattern is valid
 	var all []byte
 	for _, file := range append(files, h.Path("etc/network/interfaces")) {
-		data, _ := os.ReadFile(file) // an unreadable file configures nothing
+		data, _ := readFile(file) // an unreadable file configures nothing
 		all = append(append(all, data...), '\n')
 	}
 	return all

@@ -28,7 +28,7 @@ func (h *Host) observeCluster(o *homelabv1.Observation) {
 		return
 	}
 
-	data, err := os.ReadFile(h.Path("etc/pve/.members"))
+	data, err := readFile(h.Path("etc/pve/.members"))
 	if err != nil {
 		unknown(h.errorText(err))
 		return
@@ -51,7 +51,7 @@ func (h *Host) observeCluster(o *homelabv1.Observation) {
 	}
 
 	o.PveClusterName = m.Cluster
-	if corosync, err := os.ReadFile(h.Path("etc/pve/corosync.conf")); err == nil {
+	if corosync, err := readFile(h.Path("etc/pve/corosync.conf")); err == nil {
 		o.LacksQdevice = parse.QDevice(corosync) == ""
 	}
 	if m.Quorate {

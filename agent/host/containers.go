@@ -20,14 +20,14 @@ func (h *Host) onbootContainers(node string, st stat, now time.Time) (all []*hom
 	if len(files) == 0 {
 		return nil
 	}
-	resources, _ := os.ReadFile(h.Path("etc/pve/ha/resources.cfg")) // missing without HA
+	resources, _ := readFile(h.Path("etc/pve/ha/resources.cfg")) // missing without HA
 	ha := parse.HAManaged(resources)
 	stops := sync.OnceValue(h.readContainerStops)
 
 	for _, file := range files {
 		id, isConfig := parseInt(strings.TrimSuffix(file.Name(), ".conf"))
 		vmid := int32(id)
-		text, _ := os.ReadFile(h.Path("etc/pve/lxc", file.Name())) // it may have been destroyed meanwhile
+		text, _ := readFile(h.Path("etc/pve/lxc", file.Name())) // it may have been destroyed meanwhile
 		c := parse.VM(text)
 		if !isConfig || !c.OnBoot() || c.IsTemplate() || ha[vmid] == parse.ManagedByHA {
 			continue
@@ -57,12 +57,12 @@ func (h *Host) containerRunsFact(vmid int32, node string, st stat, now time.Time
 }
 
 func (h *Host) readContainerStops() map[int32]time.Time {
-	old, _ := os.ReadFile(h.Path("var/log/pve/tasks/index.1")) // Proxmox renames the index when it gets long
-	recent, _ := os.ReadFile(h.Path("var/log/pve/tasks/index"))
+	old, _ := readFile(h.Path("var/log/pve/tasks/index.1")) // Proxmox renames the index when it gets long
+	recent, _ := readFile(h.Path("var/log/pve/tasks/index"))
 	return parse.ContainerStops(slices.Concat(old, recent))
 }
 
 func (h *Host) onbootDelaySeconds(node string) int32 {
-	settings, _ := os.ReadFile(h.Path("etc/pve/nodes", node, "config")) // most nodes have none
+	settings, _ := readFile(h.Path("etc/pve/nodes", node, "config")) // most nodes have none
 	return parse.OnbootDelay(settings)
 }

@@ -40,7 +40,7 @@ func (h *Host) Dependents() (*homelabv1.HostInspection, error) {
 }
 
 func (h *Host) vmList() ([]parse.ClusterGuest, error) {
-	list, err := os.ReadFile(h.Path("etc/pve/.vmlist"))
+	list, err := readFile(h.Path("etc/pve/.vmlist"))
 	if err != nil {
 		return nil, fmt.Errorf("%s; check that pve-cluster is running (systemctl status pve-cluster)", h.errorText(err))
 	}
@@ -63,14 +63,14 @@ func (h *Host) cephServices() (all []string) {
 }
 
 func (h *Host) runningContainers(guests []parse.ClusterGuest) (all []*homelabv1.Container) {
-	figures, _ := os.ReadFile(h.Path("etc/pve/.rrd")) // without pvestatd, none is known to run
+	figures, _ := readFile(h.Path("etc/pve/.rrd")) // without pvestatd, none is known to run
 	running := parse.RunningGuests(figures)
 	for _, g := range guests {
 		if _, runs := running[g.VMID]; g.Type != "lxc" || (!runs && !h.hasCgroup(g.VMID)) {
 			continue
 		}
 		// This folder has only the containers of this node.
-		if text, err := os.ReadFile(h.Path("etc/pve/lxc", fmt.Sprintf("%d.conf", g.VMID))); err == nil {
+		if text, err := readFile(h.Path("etc/pve/lxc", fmt.Sprintf("%d.conf", g.VMID))); err == nil {
 			ct := parse.LXC(text)
 			all = append(all, &homelabv1.Container{Vmid: g.VMID, Name: ct.Name, Onboot: ct.OnBoot})
 		}
@@ -80,7 +80,7 @@ func (h *Host) runningContainers(guests []parse.ClusterGuest) (all []*homelabv1.
 
 // IsBackupRunning reports whether a vzdump task runs. A shutdown would abort it.
 func (h *Host) IsBackupRunning() bool {
-	tasks, _ := os.ReadFile(h.Path("var/log/pve/tasks/active")) // a new host has none
+	tasks, _ := readFile(h.Path("var/log/pve/tasks/active")) // a new host has none
 	return slices.ContainsFunc(parse.ActiveTasks(tasks), func(u parse.UPID) bool {
 		stat, _ := h.readText("proc", strconv.FormatInt(u.PID, 10), "stat") // a killed worker stays listed
 		started, runs := parse.StartTime(stat)
@@ -88,15 +88,20 @@ func (h *Host) IsBackupRunning() bool {
 	})
 }
 
+const dpkgStatus = "var/lib/dpkg/status"
+
 // packageFiles change when a package is installed, the lists are refreshed, or another kernel is chosen.
 var packageFiles = []string{
-	"var/lib/dpkg/status", "var/lib/apt/lists", "boot", "etc/kernel", "etc/kernel/next-boot-pin", "etc/kernel/proxmox-boot-pin", "run/reboot-required",
+	dpkgStatus, "var/lib/apt/lists", "boot", "etc/kernel", "etc/kernel/next-boot-pin", "etc/kernel/proxmox-boot-pin", "run/reboot-required",
 }
 
 // PackageStamp returns a text that changes whenever the host's pending updates or its next kernel may have changed.
-func (h *Host) PackageStamp() string {
+func (h *Host) PackageStamp() string { return h.stampOf(packageFiles...) }
+
+// stampOf returns a text that changes with any of the files.
+func (h *Host) stampOf(files ...string) string {
 	var stamp []byte
-	for _, name := range packageFiles {
+	for _, name := range files {
 		if info, err := os.Stat(h.Path(name)); err == nil {
 			stamp = strconv.AppendInt(stamp, info.ModTime().UnixNano(), 36)
 		}

@@ -55,7 +55,7 @@ func (h *Host) PortsOpen(self netip.Addr, ports ...Port) *homelabv1.Fact {
 }
 
 func (h *Host) readFirewall(file string) (parse.Firewall, error) {
-	data, err := os.ReadFile(h.Path(file))
+	data, err := readFile(h.Path(file))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -6,11 +6,13 @@ package host
 
 import (
 	"errors"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -23,7 +25,7 @@ type Host struct {
 	root  string
 	vxlan struct {
 		sync.Mutex
-		stamp    string // see PackageStamp
+		stamp    string // of dpkgStatus
 		corrupts bool
 	}
 }
@@ -94,6 +96,21 @@ func (h *Host) errorText(err error) string {
 
 // readText returns the content of a small file, without surrounding white space.
 func (h *Host) readText(elem ...string) (string, error) {
-	data, err := os.ReadFile(h.Path(elem...))
+	data, err := readFile(h.Path(elem...))
 	return strings.TrimSpace(string(data)), err
+}
+
+// openFile opens a file for reading. With O_NONBLOCK, package os saves four system calls for each of an observation's many files.
+func openFile(path string) (*os.File, error) {
+	return os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+}
+
+// readFile is os.ReadFile through openFile.
+func readFile(path string) ([]byte, error) {
+	f, err := openFile(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(f)
 }

@@ -77,7 +77,7 @@ func (h *Host) Uptime(now time.Time) int64 {
 // lines iterates over the lines of a file. An unreadable file has no lines.
 func (h *Host) lines(name string) func(yield func(string) bool) {
 	return func(yield func(string) bool) {
-		f, err := os.Open(h.Path(name))
+		f, err := openFile(h.Path(name))
 		if err != nil {
 			return
 		}
@@ -128,7 +128,7 @@ var versionSub = regexp.MustCompile(`sub\s+version\s*\{\s*return\s+'([^']+)'`)
 
 // pveVersion returns pve-manager's version, or "" if it cannot be read.
 func (h *Host) pveVersion() string {
-	if data, err := os.ReadFile(h.Path("usr/share/perl5/PVE/pvecfg.pm")); err == nil {
+	if data, err := readFile(h.Path("usr/share/perl5/PVE/pvecfg.pm")); err == nil {
 		if m := versionSub.FindSubmatch(data); m != nil {
 			return string(m[1])
 		}
@@ -141,7 +141,7 @@ func (h *Host) corruptsVXLAN() bool {
 	h.vxlan.Lock()
 	defer h.vxlan.Unlock()
 
-	if stamp := h.PackageStamp(); stamp != h.vxlan.stamp {
+	if stamp := h.stampOf(dpkgStatus); stamp != h.vxlan.stamp {
 		server := h.packageVersion("qemu-server")
 		lacksFix := server != "" && packages.CompareKernels(server, "9.1.18") < 0
 		h.vxlan.corrupts = lacksFix && packages.CompareKernels(h.packageVersion("pve-qemu-kvm"), "10.2") >= 0
@@ -153,7 +153,7 @@ func (h *Host) corruptsVXLAN() bool {
 // packageVersion returns the version of a Debian package, or "" if it cannot be read.
 func (h *Host) packageVersion(wanted string) string {
 	pkg := false
-	for line := range h.lines("var/lib/dpkg/status") {
+	for line := range h.lines(dpkgStatus) {
 		if name, ok := strings.CutPrefix(line, "Package: "); ok {
 			pkg = name == wanted
 		} else if v, ok := strings.CutPrefix(line, "Version: "); ok && pkg {
@@ -195,8 +195,8 @@ func (h *Host) usbDevices() []string {
 	}
 	var out []string
 	for _, v := range vendors {
-		vendor, err1 := os.ReadFile(v)
-		product, err2 := os.ReadFile(filepath.Join(filepath.Dir(v), "idProduct"))
+		vendor, err1 := readFile(v)
+		product, err2 := readFile(filepath.Join(filepath.Dir(v), "idProduct"))
 		if err1 == nil && err2 == nil {
 			out = append(out, strings.TrimSpace(string(vendor))+":"+strings.TrimSpace(string(product)))
 		}
@@ -209,7 +209,7 @@ func (h *Host) usbDevices() []string {
 func (h *Host) resourceMappings(node string) []string {
 	var all []string
 	for _, m := range []struct{ kind, file string }{{"dir", "directory.cfg"}, {"pci", "pci.cfg"}, {"usb", "usb.cfg"}} {
-		text, _ := os.ReadFile(h.Path("etc/pve/mapping", m.file)) // without the file there are none
+		text, _ := readFile(h.Path("etc/pve/mapping", m.file)) // without the file there are none
 		for _, name := range parse.Mappings(text, node) {
 			all = append(all, m.kind+":"+name)
 		}
@@ -219,7 +219,7 @@ func (h *Host) resourceMappings(node string) []string {
 
 // resourcePools lists the resource pools of the PVE cluster.
 func (h *Host) resourcePools() ([]string, *homelabv1.Fact) {
-	text, err := os.ReadFile(h.Path("etc/pve/user.cfg"))
+	text, err := readFile(h.Path("etc/pve/user.cfg"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fact.Unknownf("%v", err)
 	}

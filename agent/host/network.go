@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/bits"
 	"net/netip"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -71,7 +70,7 @@ func (h *Host) ownAddresses() ([]netip.Addr, error) {
 // Open vSwitch.
 func (h *Host) vlanInterfaces(configured []byte) map[string]parse.VLANInterface {
 	out := parse.OVSInternalPorts(configured)
-	text, _ := os.ReadFile(h.Path("proc/net/vlan/config")) // missing without VLANs
+	text, _ := readFile(h.Path("proc/net/vlan/config")) // missing without VLANs
 	maps.Copy(out, parse.KernelVLANs(text))
 	return out
 }

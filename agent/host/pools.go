@@ -26,11 +26,11 @@ func (s PoolState) IsSuspended() bool {
 func (h *Host) PoolStates() map[string]PoolState {
 	const folder = "proc/spl/kstat/zfs"
 	states := map[string]PoolState{}
-	if h.IsContainer() {
+	entries, _ := os.ReadDir(h.Path(folder)) // missing without ZFS
+	if len(entries) == 0 || h.IsContainer() {
 		return states
 	}
 
-	entries, _ := os.ReadDir(h.Path(folder)) // missing without ZFS
 	for _, e := range entries {
 		if !e.IsDir() || strings.HasPrefix(e.Name(), "$") { // zpool import lists its candidates as $import
 			continue

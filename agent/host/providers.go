@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"net"
 	"net/netip"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -49,7 +48,7 @@ func (h *Host) providers(ctx context.Context) (all []*homelabv1.Provider, err er
 
 // readOptionalFile reads a file that may be missing.
 func (h *Host) readOptionalFile(name string) ([]byte, error) {
-	text, err := os.ReadFile(h.Path(name))
+	text, err := readFile(h.Path(name))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, errors.New(h.errorText(err))
 	}

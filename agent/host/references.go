@@ -40,7 +40,7 @@ func (h *Host) VMsReferencing(file, node string) ([]string, error) {
 			if !isVM {
 				continue
 			}
-			text, err := os.ReadFile(filepath.Join(dir, e.Name()))
+			text, err := readFile(filepath.Join(dir, e.Name()))
 			switch {
 			case errors.Is(err, fs.ErrNotExist):
 				continue // the VM was removed meanwhile

@@ -16,7 +16,7 @@ import (
 
 // AddNeighbours adds to the result of Dependents what else runs in the PVE cluster, and what that needs from this host.
 func (h *Host) AddNeighbours(ctx context.Context, in *homelabv1.HostInspection) error {
-	text, err := os.ReadFile(h.Path("etc/pve/.members"))
+	text, err := readFile(h.Path("etc/pve/.members"))
 	if err != nil {
 		return errors.New(h.errorText(err))
 	}
@@ -55,7 +55,7 @@ func (h *Host) residents(arp map[string]string) (all []*homelabv1.Resident, err 
 		if g.Type == "lxc" {
 			folder = "lxc"
 		}
-		text, err := os.ReadFile(h.Path("etc/pve/nodes", g.Node, folder, fmt.Sprintf("%d.conf", g.VMID)))
+		text, err := readFile(h.Path("etc/pve/nodes", g.Node, folder, fmt.Sprintf("%d.conf", g.VMID)))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // destroyed since the list was read
 		}

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -38,7 +37,7 @@ type storageStat struct {
 }
 
 func (h *Host) readStat() stat {
-	data, err := os.ReadFile(h.Path("etc/pve/.rrd"))
+	data, err := readFile(h.Path("etc/pve/.rrd"))
 	if err != nil {
 		return stat{err: err}
 	}

@@ -38,7 +38,7 @@ func (h *Host) storages(o *homelabv1.Observation, st stat, now time.Time) ([]*ho
 	if o.GetPveCluster().GetTruth() != homelabv1.Truth_TRUTH_YES {
 		return nil, fact.Unknownf("%s", o.GetPveCluster().GetReason())
 	}
-	data, err := os.ReadFile(h.Path("etc/pve/storage.cfg"))
+	data, err := readFile(h.Path("etc/pve/storage.cfg"))
 	if err != nil && !os.IsNotExist(err) {
 		return nil, fact.Unknownf("%s", h.errorText(err))
 	}

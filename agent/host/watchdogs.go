@@ -3,7 +3,6 @@ package host
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"slices"
 	"time"
 
@@ -32,7 +31,7 @@ func (h *Host) readWatchdogs(members parse.Members, resources []*homelabv1.HaRes
 		return nil
 	}
 
-	datacenter, _ := os.ReadFile(h.Path("etc/pve/datacenter.cfg")) // without it, the default holds
+	datacenter, _ := readFile(h.Path("etc/pve/datacenter.cfg")) // without it, the default holds
 	hasResources := slices.ContainsFunc(resources, func(r *homelabv1.HaResource) bool { return r.GetNode() == members.NodeName })
 	handsOver := hasResources && parse.MigratesAtShutdown(datacenter)
 
@@ -41,7 +40,7 @@ func (h *Host) readWatchdogs(members parse.Members, resources []*homelabv1.HaRes
 		if n.Name == members.NodeName || !n.Online {
 			continue
 		}
-		text, err := os.ReadFile(h.Path("etc/pve/nodes", n.Name, "lrm_status"))
+		text, err := readFile(h.Path("etc/pve/nodes", n.Name, "lrm_status"))
 		switch lrm := parse.LRMStatus(text); {
 		case errors.Is(err, fs.ErrNotExist):
 			w.Unreported = append(w.Unreported, n.Name)

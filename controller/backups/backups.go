@@ -76,6 +76,8 @@ type Backups struct {
 	// Each destination has its own worker, so that a slow bucket delays no other copy.
 	workers map[kind]*worker
 	forced  atomic.Bool // the next check writes a backup in any case
+	// withoutSnapshots are the own backups that need not be decrypted again in a search for snapshots.
+	withoutSnapshots atomic.Pointer[[]backup.File]
 
 	mu        sync.Mutex
 	reachable map[string]string // the agents' addresses and versions at the last HandleObservation, by host

@@ -100,15 +100,12 @@ func (h host) getSnapshot(ctx context.Context, snap *homelabv1.Snapshot) (io.Rea
 // snapshotsInOwnBackups returns the snapshots in the controller's own backups, from the newest backup on.
 func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy) {
 	files, _ := b.own.List(ctx)
+	var empty []backup.File
+	defer func() { b.withoutSnapshots.Store(&empty) }()
 	for _, file := range files {
-		f, err := b.own.Get(ctx, file.Name)
-		if err != nil {
-			continue
-		}
-		c, err := backup.Peek(f, b.cfg.Key)
-		_ = f.Close()
-		if err != nil {
-			continue
+		c, err := b.peekSnapshots(ctx, file)
+		if err == nil && len(c.Snapshots()) == 0 {
+			empty = append(empty, file)
 		}
 
 		for i, snap := range c.Snapshots() {
@@ -126,6 +123,20 @@ func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy
 		}
 	}
 	return b.withoutDeleted(ctx, all)
+}
+
+// peekSnapshots returns the contents of one of the controller's backups, or none if that file is known to have no snapshot.
+func (b *Backups) peekSnapshots(ctx context.Context, file backup.File) (backup.Contents, error) {
+	if empty := b.withoutSnapshots.Load(); empty != nil && slices.Contains(*empty, file) {
+		return backup.Contents{}, nil
+	}
+
+	f, err := b.own.Get(ctx, file.Name)
+	if err != nil {
+		return backup.Contents{}, err
+	}
+	defer f.Close()
+	return backup.Peek(f, b.cfg.Key)
 }
 
 // Snapshots returns the etcd snapshots in the controller's own backups, except those with a name in onHosts.
