@@ -66,6 +66,18 @@ func (pl *stagePlanner) findUnapprovedSteps(p *homelabv1.Plan) []*homelabv1.Step
 	return steps
 }
 
+// skipUnconfirmedCleanup makes a later stage leave the expired disks to the next apply, if the confirmed plan did not name one of them.
+// A refusal would leave the guests of the request off. It reports whether the stage must plan again.
+func (pl *stagePlanner) skipUnconfirmedCleanup(p *homelabv1.Plan) (hasSkipped bool) {
+	if !pl.req.IsLater() || pl.req.Options.SkipsCleanup {
+		return false
+	}
+
+	freesDisk := func(s *homelabv1.Step) bool { return action.VariantOf(s) == action.FreeSystemDisk }
+	pl.req.Options.SkipsCleanup = slices.ContainsFunc(pl.findUnapprovedSteps(p), freesDisk)
+	return pl.req.Options.SkipsCleanup
+}
+
 // skipUnconfirmedGuests makes the stage after a restore of VMs leave out the guests whose steps in p need a confirmation. A refusal
 // would leave the restored guests off. It reports whether the stage must plan again.
 func (pl *stagePlanner) skipUnconfirmedGuests(p *homelabv1.Plan) (hasSkipped bool) {

@@ -105,7 +105,7 @@ func (sr *stageRun) planAndRun(ctx context.Context) (*request.Stage, error) {
 		return sr.planAndRun(ctx)
 	}
 
-	if sr.planning.skipUnconfirmedGuests(p) {
+	if sr.planning.skipUnconfirmedCleanup(p) || sr.planning.skipUnconfirmedGuests(p) {
 		return sr.planAndRun(ctx)
 	}
 

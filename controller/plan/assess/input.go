@@ -28,6 +28,8 @@ type Desired struct {
 	Restored []string
 	// Unconfirmed are the guests that such a later phase skips, because their changes need a confirmation.
 	Unconfirmed []string
+	// SkipsCleanup is true for a later phase that must not delete expired disks, because the confirmed plan did not name them.
+	SkipsCleanup bool
 	// Ownerless are the GuestsOfOtherSpecs that a deletion of all guests skips, because no record names their Spec.
 	Ownerless []string
 	// Others are the stored Specs beside this one.
