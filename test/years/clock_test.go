@@ -18,10 +18,11 @@ const (
 var firstDay = time.Date(2027, 1, 4, 12, 0, 0, 0, time.UTC)
 
 // pacer skips rounds of idle loops, the more the longer nothing has happened. Any change in the world ends that at the loop's next
-// regular round. A timeout of the product therefore still fires, in the first hour at worst 20 minutes late.
+// regular round. A timeout of the product therefore still fires, while something is amiss at worst 30 minutes late in the first hour.
 type pacer struct {
 	mu      sync.Mutex
 	stirred time.Time
+	isAmiss bool // at the last stir
 	pauses  []pause
 }
 
@@ -33,9 +34,9 @@ type pause struct {
 }
 
 // pauseAfter returns how long an idle loop pauses once nothing has happened for some time.
-func pauseAfter(idle time.Duration) time.Duration {
-	if idle < time.Hour {
-		return min(3*idle, 20*time.Minute)
+func (p *pacer) pauseAfter(idle time.Duration) time.Duration {
+	if idle < 2*time.Minute || (p.isAmiss && idle < 40*time.Minute) {
+		return min(4*idle, 30*time.Minute)
 	}
 	return longestPause
 }
@@ -49,7 +50,7 @@ func (p *pacer) after(interval time.Duration) <-chan time.Time {
 	}
 
 	now := time.Now()
-	length := pauseAfter(now.Sub(p.stirred)).Truncate(interval)
+	length := p.pauseAfter(now.Sub(p.stirred)).Truncate(interval)
 	if interval <= 0 || length <= interval {
 		return time.After(interval)
 	}
@@ -60,13 +61,14 @@ func (p *pacer) after(interval time.Duration) <-chan time.Time {
 	return timer.C
 }
 
-// stir says that something has happened.
-func (p *pacer) stir() {
+// stir says that something has happened. isAmiss says that the product may now wait for a timeout.
+func (p *pacer) stir(isAmiss bool) {
 	p.wake(longestPause)
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stirred = time.Now()
+	p.isAmiss = isAmiss
 }
 
 // wake lets each loop with at most that interval have its next regular round.

@@ -201,3 +201,7 @@ func (w *world) guestRuns(name string) bool {
 	v, found := w.findCurrentVM(name)
 	return found && v.State == memorytest.Running
 }
+
+func (w *world) allGuestsRun() bool {
+	return !slices.ContainsFunc(w.entries, func(e *entry) bool { return !w.guestRuns(e.name) })
+}

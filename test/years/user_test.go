@@ -221,10 +221,7 @@ func (w *world) putRight() {
 
 	for try := 1; ; try++ {
 		output, succeeded := w.applyAll()
-		allRun := w.holds(func() bool {
-			return !slices.ContainsFunc(w.entries, func(e *entry) bool { return !w.guestRuns(e.name) })
-		})
-		if (succeeded && allRun) || try == 3 {
+		if (succeeded && w.holds(w.allGuestsRun)) || try == 3 {
 			break
 		}
 

@@ -270,7 +270,9 @@ func (w *world) expectRepair(v placedVM) {
 
 // passQuietDays lets the last days pass, on which nothing may change. It waits.
 func (w *world) passQuietDays() {
-	time.Sleep(time.Hour)
+	time.Sleep(50 * time.Minute)
+	w.withLock(w.stir) // the idle loops catch up
+	time.Sleep(10 * time.Minute)
 	w.withLock(func() {
 		w.isQuiet = true
 		w.trace(fmt.Sprint(w.start.quietDays, " quiet days"))
