@@ -100,7 +100,6 @@ func (w *world) installFleet() {
 	check(os.Mkdir(w.Path("files"), 0o755))
 	w.Write("files/noble.img", image)
 	w.Write("files/install.sh", []byte("#!/bin/sh\n"))
-	w.Write("files/k3s", []byte("k3s\n"))
 
 	keys := [][]byte{gossip.NewKey()}
 	installIdentity := func(role, name string) {

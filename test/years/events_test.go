@@ -1,6 +1,7 @@
 package years
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -214,9 +215,22 @@ func (w *world) placeOnNextHost(e event) {
 
 // recreate names the guest only if that cannot give up an archive, because a lost VM would then come back empty.
 func (w *world) recreate(e event) {
-	if _, hasVM := w.findCurrentVM(e.target); hasVM {
-		w.typef("guests recreate %s --yes --destroy %[1]s", e.target)
+	if _, hasVM := w.findCurrentVM(e.target); !hasVM {
+		return
 	}
+
+	line := fmt.Sprintf("guests recreate %s --yes --destroy %[1]s", e.target)
+	guest := w.findEntry(e.target)
+	if !guest.hasUnnamedDisk {
+		go w.hlctl(line)
+		return
+	}
+
+	guest.unmounts++ // homelab refuses to recreate a guest whose mount would not return
+	go func() {
+		w.hlctl(line)
+		w.withLock(func() { guest.unmounts-- })
+	}()
 }
 
 func (w *world) offerKernel(name string) {

@@ -45,8 +45,12 @@ func (w *world) probeDataDisk(v *memorytest.VM, look *homelabv1.GuestLook) {
 	}
 
 	look.K3S.System.Disks = []string{dataSlot}
+	if e.unmounts > 0 {
+		return
+	}
+
 	look.K3S.System.Mounts = []*homelabv1.DiskMount{{Slot: dataSlot, Path: e.mount, Supported: true, InFstab: true}}
-	if !e.isAdopted {
+	if !e.isAdopted && !e.hasUnnamedDisk {
 		look.Mounts = []*homelabv1.Mount{{Slot: dataSlot, Path: e.mount, Mounted: true}}
 	}
 

@@ -50,6 +50,10 @@ type entry struct {
 	mount     string
 	memoryGiB int
 	isAdopted bool
+	// hasUnnamedDisk says that the Spec lacks the data disk.
+	hasUnnamedDisk bool
+	// unmounts counts the recreations for which the user has unmounted such a disk.
+	unmounts int
 }
 
 // hostNames returns the hosts. The first one runs the controller.
@@ -69,7 +73,7 @@ func (s start) entries() []*entry {
 	last := hosts[len(hosts)-1]
 	all := []*entry{{name: "photos", host: last, mount: "/srv"}}
 	if s.servers == 0 {
-		all = append(all, &entry{name: "files", host: hosts[0], mount: "/srv"})
+		all = append(all, &entry{name: "files", host: hosts[0], mount: "/srv", hasUnnamedDisk: s.has(unnamedDisks)})
 	} else {
 		all[0].role = worker
 		all[0].mount = k3sStorage
@@ -82,7 +86,7 @@ func (s start) entries() []*entry {
 		all = append(all, &entry{name: "media", host: hosts[0], mount: "/srv", isAdopted: true})
 	}
 	if s.has(secondSpec) {
-		all = append(all, &entry{name: "notes", spec: otherSpec, host: last, mount: "/srv"})
+		all = append(all, &entry{name: "notes", spec: otherSpec, host: last, mount: "/srv", hasUnnamedDisk: s.has(unnamedDisks)})
 	}
 
 	for i, e := range all {
@@ -111,7 +115,7 @@ func (e *entry) String() string {
 	switch {
 	case e.isAdopted:
 		keys = append(keys, "dataDisks: [{slot: scsi1, size: 32GiB}]")
-	case e.mount != "":
+	case e.mount != "" && !e.hasUnnamedDisk:
 		keys = append(keys, fmt.Sprintf("dataDisks: [{slot: scsi1, size: 32GiB, mount: %s}]", e.mount))
 	}
 	return fmt.Sprintf("  %s: {%s}\n", e.name, strings.Join(keys, ", "))
@@ -161,10 +165,21 @@ hosts:
 		fmt.Fprintf(&b, "updates: {window: \"daily %02.0f:00-%02.0f:00 UTC\"}\n", windowOpens.Hours(), windowCloses.Hours())
 	}
 	if name == mainSpec && w.start.servers > 0 {
-		fmt.Fprintf(&b, "k3s:\n  version: v1.35.%d+k3s1\n  snapshots: {keep: 2}\n  source: {script: %q, binary: %q}\n",
-			w.k3sPatch, w.Path("files/install.sh"), w.Path("files/k3s"))
+		fmt.Fprintf(&b, "k3s:\n  version: %s\n  snapshots: {keep: 2}\n  source: {script: %q, binary: %q}\n",
+			w.offerK3s(), w.Path("files/install.sh"), w.Path("files/k3s"))
 	}
 
 	w.Write(name+".yaml", []byte(b.String()))
 	return w.Path(name + ".yaml")
+}
+
+// offerK3s returns the version of k3s that the user wants, and writes a binary that passes for it and for all earlier ones.
+func (w *world) offerK3s() (version string) {
+	var binary []byte
+	for patch := range w.k3sPatch + 1 {
+		version = fmt.Sprintf("v1.35.%d+k3s1", patch)
+		binary = append(binary, version...)
+	}
+	w.Write("files/k3s", binary)
+	return version
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -171,10 +172,21 @@ func (w *world) setUp() {
 	}
 
 	w.withLock(func() {
+		w.addUnnamedDisks()
 		if w.cluster != nil {
 			w.cluster.claimCreated = time.Now()
 		}
 	})
+}
+
+// addUnnamedDisks adds the disks that no Spec names, and fills them.
+func (w *world) addUnnamedDisks() {
+	for _, v := range w.fleetVMs() {
+		if e := w.entryOf(v.VM); e != nil && e.hasUnnamedDisk {
+			check(v.host.SetVM(v.VM, map[string]string{dataSlot: "local:32"}))
+			w.addFile(v.VM)
+		}
+	}
 }
 
 // createOwnVM creates and starts the VM that homelab will adopt.
@@ -260,9 +272,12 @@ var (
 	printedFix = regexp.MustCompile(
 		`(?m)hlctl ((?:resume|guests (?:start|adopt|recreate|undo)|hosts undrain|k3s (?:join|rejoin)|orphans --delete)[-a-z0-9 .]*)(?:$|[;,])`)
 	// namesOldVM matches the advice to get rid of a VM that a removed host has started again.
-	namesOldVM = regexp.MustCompile(`must\s+not\s+run|another\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
+	namesOldVM = regexp.MustCompile(`must\s+not\s+run|other\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
-	givesUp    = regexp.MustCompile(`--destroy\s+([-a-z0-9]+)`)
+	unlocks    = regexp.MustCompile(`on\s+(pve\d):\s+qm\s+unlock\s+(\d+)`)
+	// choosesCopy matches the advice to restore one of two copies by hand.
+	choosesCopy = regexp.MustCompile(`(?s)two\s+copies\s.*?on\s+(pve\d):\s+qmrestore\s+(\S+)\s+(\d+)`)
+	givesUp     = regexp.MustCompile(`--destroy\s+([-a-z0-9]+)`)
 )
 
 // followFixes types the fixes in an output, but none that gives up data which a disk or an archive has. It waits.
@@ -271,6 +286,9 @@ func (w *world) followFixes(output string) {
 		w.withLock(w.destroyOldVMs)
 		time.Sleep(time.Minute)
 	}
+
+	w.withLock(func() { w.followFixesOnHosts(output) })
+	w.awaitCalm()
 
 	for _, edit := range setsHost.FindAllStringSubmatch(output, -1) {
 		w.withLock(func() {
@@ -288,6 +306,21 @@ func (w *world) followFixes(output string) {
 			typed = append(typed, line)
 			w.hlctl(line)
 		}
+	}
+}
+
+// followFixesOnHosts types the commands of Proxmox in an output. Of two copies, the user knows which one was the guest.
+func (w *world) followFixesOnHosts(output string) {
+	for _, fix := range unlocks.FindAllStringSubmatch(output, -1) {
+		h := w.findHost(fix[1])
+		if v := h.VMs[int32(must(strconv.Atoi(fix[2])))]; v != nil {
+			_ = h.SetVM(v, map[string]string{"lock": ""})
+		}
+	}
+
+	if fix := choosesCopy.FindStringSubmatch(output); fix != nil {
+		guest := w.entryOf(w.findArchive(fix[2]).VM)
+		w.findHost(fix[1]).RestoreVM(w.oracle.FindNewestArchive(guest.name), int32(must(strconv.Atoi(fix[3]))))
 	}
 }
 

@@ -230,6 +230,9 @@ func (w *world) watchGuests() {
 
 func (w *world) judgeGuests(p oracle.Promise) {
 	for _, e := range w.entries {
+		if v, found := w.findCurrentVM(e.name); found && v.Lock != "" && !v.host.isBusy() {
+			w.oracle.Excuse(e.name, oracle.LeftoverLock)
+		}
 		if w.guestRuns(e.name) {
 			w.oracle.SeeRunning(e.name)
 		} else {

@@ -129,6 +129,11 @@ func (h *Host) BackUpVM(v *VM) error {
 	return nil
 }
 
+// RestoreVM starts qmrestore in the background.
+func (h *Host) RestoreVM(volid string, vmid int32) {
+	h.beginTask(restoreTask, ByOwner, vmid).start(func(t *task) error { return t.restore(vmid, &homelabv1.VmRestore{Archive: volid}) })
+}
+
 // MigrateVM starts a migration in the background. A running VM keeps running.
 func (h *Host) MigrateVM(v *VM, to *Host) error {
 	if err := cmp.Or(h.checkIdle(v), h.checkMigratable(v, to)); err != nil {

@@ -122,6 +122,7 @@ func (o *Oracle) DeleteArchive(a *Archive) {
 	g := o.guests[a.guest]
 	live := slices.DeleteFunc(slices.Clone(o.archives), func(a *Archive) bool { return a.guest != g.name || !a.isLive || isNoticed(a.forgotten) })
 	someRetentionAllows := slices.ContainsFunc(g.retentions, func(r Retention) bool { return !r.needs(a, live) })
+	hasTwin := slices.ContainsFunc(live, func(other *Archive) bool { return other != a && other.disk == a.disk }) // of a VM that was off
 
 	switch {
 	case a.author == Owner:
@@ -130,7 +131,7 @@ func (o *Oracle) DeleteArchive(a *Archive) {
 		o.reportf(KeptArchive, "%s is deleted, which the owner has protected", a.name)
 	case a.author == BackupCommand && time.Since(a.began) < manualArchiveLife && o.countNewerManual(a) < manualArchiveCount:
 		o.reportf(KeptArchive, "%s of backup create is deleted within 14 days", a.name)
-	case len(live) > 0 && a == live[len(live)-1]:
+	case len(live) > 0 && a == live[len(live)-1] && !hasTwin:
 		o.reportf(KeptArchive, "%s is deleted, which is the newest archive of %s", a.name, g.name)
 	case slices.Equal(o.archivesWithWipedFiles(g), []*Archive{a}):
 		o.reportf(WipedFiles, "%s is deleted, which is the last archive with the files of %s", a.name, g.name)
@@ -152,6 +153,15 @@ func (o *Oracle) countNewerManual(a *Archive) (count int) {
 
 func (o *Oracle) liveArchives(g *guest) []*Archive {
 	return slices.DeleteFunc(slices.Clone(o.archives), func(a *Archive) bool { return a.guest != g.name || !a.isLive || !a.forgotten.IsZero() })
+}
+
+// FindNewestArchive returns the name of the newest archive of a guest's real line of writes, or "".
+func (o *Oracle) FindNewestArchive(name string) string {
+	live := o.liveArchives(o.guests[name])
+	if len(live) == 0 {
+		return ""
+	}
+	return live[len(live)-1].name
 }
 
 // PassDoctor judges a doctor that has passed.

@@ -16,6 +16,7 @@ var (
 	Paused       = Exception{"guide/maintenance.md", "Do not use `hlctl pause`, which also stops automatic repair."}
 	LostVM       = Exception{"reference/guests.md", "Automatic repair restores nothing."}
 	Recovered    = Exception{"guide/recovery.md", "Apply the file of each Spec. Until then, automatic repair is suspended"}
+	LeftoverLock = Exception{"reference/outages.md", "An interrupted Proxmox task can leave its lock on a VM, and homelab does not remove such a lock."}
 	NoRollback   = Exception{"reference/runs.md",
 		"A change cannot be rolled back once a node has left the cluster, its disks were moved or destroyed, or a restore has stopped k3s."}
 )
@@ -44,6 +45,6 @@ var (
 
 // Exceptions lists all exceptions.
 var Exceptions = []Exception{
-	StoppedOnPurpose, HealOff, ReportPolicy, Paused, LostVM, Recovered, NoRollback, RepairInProgress, MaintenanceWindow,
+	StoppedOnPurpose, HealOff, ReportPolicy, Paused, LostVM, Recovered, LeftoverLock, NoRollback, RepairInProgress, MaintenanceWindow,
 	FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, ProtectedByHomelab, SmallLoss, AcceptedLoss, SleepingNAS,
 }
