@@ -109,6 +109,22 @@ func TestArchivesOfAStaleCopyPushNothingOut(t *testing.T) {
 	expect.DeepEqual(t, "after a rollback", results(3*day), []string{kept, kept, "deleted", "deleted", "deleted"})
 }
 
+func TestArchivesOfAStaleCopyStayStale(t *testing.T) {
+	w := newPruningWorld(t)
+	later := w.addNoted(day, jobNotes)
+	marked := w.addNoted(2*day, jobNotes)
+	marked.Words = []string{backupjob.Stale}
+	later.Vmgenid = "old"
+	marked.Vmgenid = "old"
+	unchanged := func(*assess.Desired) {}
+
+	w.host.VMs[201].Vmgenid = "restored today"
+	expect.Equal(t, "a later archive of that copy", w.afterPruning(later, unchanged), "[stale] flag false")
+
+	w.host.VMs[201].Vmgenid = "old"
+	expect.Equal(t, "once that copy is the guest again", w.afterPruning(marked, unchanged), "[] flag false")
+}
+
 func TestDeletedClaimHoldsAnArchiveForAMonthUnlessTheNextBackupNeedsItsRoom(t *testing.T) {
 	w := newPruningWorld(t)
 	for age := range time.Duration(4) {

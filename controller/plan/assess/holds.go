@@ -133,7 +133,7 @@ func (st *State) ArchivesWithLosses(g *Guest) (volids []string) {
 // archivesWithLostFiles returns the archives that are held for lost files.
 func (st *State) archivesWithLostFiles(g *Guest) (volids []string) {
 	for _, loss := range st.FileLossesOf(g) {
-		if !loss.GetMayBePruned() {
+		if !loss.GetMayBePruned() && loss.GetHeld().GetVolid() != "" {
 			volids = append(volids, loss.GetHeld().GetVolid())
 		}
 	}
@@ -188,12 +188,13 @@ func (st *State) describeWanted(g *Guest, a listedArchive, h hold, needsFlag boo
 	isOwners := a.GetProtected() && (!slices.Contains(present, backupjob.Protected) || isEdited)
 	getsFlag := needsFlag && h != (hold{})
 	isOurs := getsFlag && !isOwners && !isEdited
+	isOfLiveVM := a.GetVmgenid() != "" && a.GetVmgenid() == g.VM.GetVmgenid() // a person has made the old copy the guest again
 
 	c := &homelabv1.ArchiveChange{Archive: AsJudged(a.Archive), Protected: isOwners || getsFlag}
 	for word, applies := range map[string]bool{
 		backupjob.Passed:     h.passed,
 		backupjob.BeforeLoss: h.beforeLoss || h.deletedClaims,
-		backupjob.Stale:      slices.Contains(a.list.Stale, a.Archive) || slices.Contains(present, backupjob.Stale),
+		backupjob.Stale:      slices.Contains(a.list.Stale, a.Archive) || (isMarkedStale(a.Archive) && !isOfLiveVM),
 		backupjob.Protected:  isOurs,
 	} {
 		if applies {

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
+	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/xslices"
 )
 
@@ -37,7 +38,7 @@ func (st *State) separateStaleArchives() map[string]records.ArchiveList {
 
 	observed := map[string]*homelabv1.VirtualMachine{}
 	for _, places := range st.Fleet.Ours {
-		if len(places) == 1 {
+		if len(places) == 1 && !mark.IsRetired(places[0].VM.GetMark()) { // a retired VM has the uuid too
 			observed[places[0].VM.GetUuid()] = places[0].VM
 		}
 	}
@@ -67,12 +68,8 @@ func (st *State) findStale(archives []*homelabv1.Archive, vm *homelabv1.VirtualM
 
 	since := live.Seen
 	var lastLive time.Time
-	first := map[string]time.Time{}
 	for _, a := range archives {
 		at := a.GetAt().AsTime()
-		if earliest, ok := first[a.GetVmgenid()]; !ok || at.Before(earliest) {
-			first[a.GetVmgenid()] = at
-		}
 		if a.GetVmgenid() == live.ID {
 			lastLive = laterOf(lastLive, at)
 		}
@@ -81,13 +78,31 @@ func (st *State) findStale(archives []*homelabv1.Archive, vm *homelabv1.VirtualM
 		}
 	}
 
+	first := findFirstOfEachCopy(archives)
+	firstMarked := findFirstOfEachCopy(xslices.Filter(archives, isMarkedStale))
 	return xslices.Filter(archives, func(a *homelabv1.Archive) bool {
 		at := a.GetAt().AsTime()
-		// The value of an archive could also be a later one, which a lost VM got while nobody was watching.
-		isSuperseded := vm != nil || lastLive.After(at) || first[a.GetVmgenid()].Before(since)
-		return a.GetVmgenid() != live.ID && (slices.Contains(a.GetWords(), backupjob.Stale) || (live.ID != "" && at.After(since) && isSuperseded))
+		// A lost VM may have got a later value while nobody was watching. A value that was in use before or beside the live one is not such a value.
+		isSuperseded := vm != nil || first[a.GetVmgenid()].Before(laterOf(since, lastLive))
+		marked, hasMarked := firstMarked[a.GetVmgenid()]
+		isProven := (at.After(since) && isSuperseded) || (hasMarked && at.After(marked))
+		return a.GetVmgenid() != live.ID && (isMarkedStale(a) || (live.ID != "" && isProven))
 	})
 }
+
+// findFirstOfEachCopy returns the start of the earliest archive with each vmgenid.
+func findFirstOfEachCopy(archives []*homelabv1.Archive) map[string]time.Time {
+	first := map[string]time.Time{}
+	for _, a := range archives {
+		at := a.GetAt().AsTime()
+		if earliest, ok := first[a.GetVmgenid()]; !ok || at.Before(earliest) {
+			first[a.GetVmgenid()] = at
+		}
+	}
+	return first
+}
+
+func isMarkedStale(a *homelabv1.Archive) bool { return slices.Contains(a.GetWords(), backupjob.Stale) }
 
 // FindRecentStaleArchive returns the newest archive of a stale copy of the guest's VM while such archives still appear, or nil.
 func (st *State) FindRecentStaleArchive(g *Guest) *homelabv1.Archive {
@@ -118,6 +133,9 @@ func (st *State) findRivalArchive(g *Guest) (rival *homelabv1.Archive) {
 
 	began := g.Archive.GetAt().AsTime()
 	for _, list := range st.Desired.Archives {
+		if slices.ContainsFunc(list.Stale, func(a *homelabv1.Archive) bool { return a.GetVmgenid() == g.Archive.GetVmgenid() }) {
+			began = time.Time{} // that copy was stale once, and pruning has deleted the archives that overlapped
+		}
 		for _, a := range list.Archives {
 			switch at := a.GetAt().AsTime(); {
 			case a.GetUuid() != g.Archive.GetUuid() || a.GetVmgenid() == "" || st.kinshipOf(a, st.lineageOf(g)) == ofStranger:
@@ -128,7 +146,7 @@ func (st *State) findRivalArchive(g *Guest) (rival *homelabv1.Archive) {
 			}
 		}
 	}
-	if !rival.GetAt().AsTime().After(began) {
+	if rival == nil || !rival.GetAt().AsTime().After(began) {
 		return nil
 	}
 	return rival
