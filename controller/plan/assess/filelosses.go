@@ -14,7 +14,7 @@ import (
 // deletedClaimPeriod is how long an archive is held for deleted claims.
 const deletedClaimPeriod = 30 * 24 * time.Hour
 
-// FileLossesOf returns the open losses of a guest's volumes, oldest first. A loss needs an archive that can bring the files back.
+// FileLossesOf returns the open losses of a guest's volumes, oldest first. A loss needs an archive that may bring the files back.
 func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
 	history := st.Desired.BackupHistories[g.UUID]
 	if !history.HasLosses() {
@@ -24,11 +24,11 @@ func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
 	for _, v := range st.DataToTest(g) {
 		folder := history.Folders[v.GetPath()]
 		for _, loss := range folder.Losses {
-			held, ok := folder.FindHeld(loss, func(at int64) bool { return findArchiveAt(v, at) != nil })
+			held, ok := folder.FindHeld(loss, func(at int64) bool { return findPossibleArchive(v, at) != nil })
 			if ok && !v.GetLost() { // a lost volume has its own problem and hold
 				all = append(all, &homelabv1.FileLoss{
 					Name: words.TargetOf(v), Folder: v.GetPath(), Had: totalsMessage(held.Totals), Left: totalsMessage(loss.Totals),
-					Noticed: timestamppb.New(time.Unix(loss.At, 0)), Held: findArchiveAt(v, held.At),
+					Noticed: timestamppb.New(time.Unix(loss.At, 0)), Held: findPossibleArchive(v, held.At),
 				})
 			}
 		}
@@ -51,7 +51,12 @@ func limitHolds(losses []*homelabv1.FileLoss) {
 	}
 }
 
-func findArchiveAt(v *homelabv1.VolumeStatus, at int64) *homelabv1.ArchiveTime {
+// findPossibleArchive returns a volume's archive that began at a time, or nil. While the storage does not answer, any archive may
+// still exist, and has no volume id.
+func findPossibleArchive(v *homelabv1.VolumeStatus, at int64) *homelabv1.ArchiveTime {
+	if v.GetCoverage() == homelabv1.Coverage_COVERAGE_UNKNOWN {
+		return &homelabv1.ArchiveTime{At: timestamppb.New(time.Unix(at, 0))}
+	}
 	if i := slices.IndexFunc(v.GetArchives(), func(a *homelabv1.ArchiveTime) bool { return a.GetAt().GetSeconds() == at }); i >= 0 {
 		return v.GetArchives()[i]
 	}
