@@ -138,6 +138,7 @@ func newOldVolumeStory(t *testing.T, daysAgo ...time.Duration) *backupStory {
 func TestBackupAgeHoldsWhateverTheStoragesDo(t *testing.T) {
 	old := []time.Duration{180, 181, 182}
 	fresh := []time.Duration{1, 2, 3}
+	setNightly := func(s *backupStory) { s.host.BackupJobs[0].Schedule = "02:00" }
 	for name, c := range map[string]struct {
 		days   []time.Duration
 		change func(*backupStory)
@@ -150,6 +151,8 @@ func TestBackupAgeHoldsWhateverTheStoragesDo(t *testing.T) {
 		"an archive is unreadable":         {old, func(s *backupStory) { s.archive.Unreadable = "wrong key" }, problem.VMBackupsStopped},
 		"all archives have vanished":       {fresh, func(s *backupStory) { s.list.Archives = nil }, problem.VMBackupsStopped},
 		"the only archive has vanished":    {fresh[:1], func(s *backupStory) { s.list.Archives = nil }, ""},
+		"a night is missing":               {[]time.Duration{4, 6, 7}, setNightly, problem.VMBackupsStopped},
+		"the job was weekly until today":   {[]time.Duration{6, 13, 20}, setNightly, ""},
 		"dismissed":                        {old, func(s *backupStory) { s.dismiss(0) }, problem.VMBackupOld},
 		"dismissed before the last backup": {old, func(s *backupStory) { s.dismiss(181 * day) }, problem.VMBackupsStopped},
 		"no archive could be read in time": {fresh, func(s *backupStory) {

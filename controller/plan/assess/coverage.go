@@ -98,7 +98,7 @@ func judgeVolume(st *State, v *records.Volume) *homelabv1.VolumeStatus {
 	found := judgeCoverage(st, *v, s)
 	v.Backups = found.series
 	if !s.GetLost() && !words.IsSetAside(s) {
-		s.Age, s.Stopped = judgeArchiveAge(st, found, st.Desired.Guests[v.Guest].BackupsDismissed)
+		s.Age, s.Stopped = judgeArchiveAge(st, g, found, st.Desired.Guests[v.Guest].BackupsDismissed)
 		judgeSelection(st, g, v.Created, s)
 	}
 

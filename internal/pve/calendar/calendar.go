@@ -34,3 +34,8 @@ func IsEvent(text string) bool { return Characters.MatchString(text) && event.Ma
 
 // LacksHour reports whether a schedule gives minutes but no hour, as 3 does. Proxmox runs such a job every hour.
 func LacksHour(schedule string) bool { return onlyMinutes.MatchString(schedule) }
+
+var daily = regexp.MustCompile(`^(daily|\d{1,2}:\d{1,2})$`)
+
+// IsDaily reports whether a schedule is one time of each day, in its usual forms.
+func IsDaily(schedule string) bool { return daily.MatchString(schedule) }

@@ -21,3 +21,9 @@ func TestNumberAloneIsAMinute(t *testing.T) {
 		expect.Equal(t, schedule, LacksHour(schedule), want)
 	}
 }
+
+func TestOnlyATimeOfDayIsDaily(t *testing.T) {
+	for schedule, want := range map[string]bool{"02:00": true, "2:30": true, "daily": true, "sun 01:00": false, "mon..fri 02:00": false, "": false} {
+		expect.Equal(t, schedule, IsDaily(schedule), want)
+	}
+}
