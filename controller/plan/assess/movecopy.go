@@ -2,10 +2,12 @@ package assess
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/pve/backupjob"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -13,8 +15,8 @@ import (
 )
 
 // During a move through the backup storage, a guest has two VMs with the same uuid. The original is the guest until its marker says
-// retired, and the copy from then on. That marker is one write, so no crash leaves both or neither. The removal of the old host also retires
-// the original, if the copy is complete and has all its data.
+// retired, and the copy from then on. That marker is one write, so no crash leaves both or neither. The removal of the old host, or
+// the deletion of the original, also retires the original, if the copy is complete and has all its data.
 
 // findMoveCopies returns the copies whose originals are not known to be retired.
 func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*homelabv1.VirtualMachine]bool {
@@ -27,12 +29,21 @@ func findMoveCopies(want Desired, hosts map[string]inventory.Observed) map[*home
 
 		vm := c.VMIn(hosts[c.Host].Observation)
 		isComplete := vm.GetLock() == "" && vm.GetLastStop().GetType() == parse.RestoreTask
-		replacesOriginal := want.Removed[r.Host] && r.HasCopyOfThisStop() && isComplete
+		isOriginalGone := want.Removed[r.Host] || showsNoTraceOf(hosts[r.Host].Observation, r.VMID)
+		replacesOriginal := isOriginalGone && r.HasCopyOfThisStop() && isComplete
 		if vm != nil && !mark.IsRetired(vm.GetMark()) && !replacesOriginal {
 			copies[vm] = true
 		}
 	}
 	return copies
+}
+
+// showsNoTraceOf reports whether a host proves that its PVE cluster has no VM with a VMID, and that it has no disk of such a VM.
+func showsNoTraceOf(o *homelabv1.Observation, vmid int32) bool {
+	isKnown := fact.IsYes(o.GetVmsKnown()) && fact.IsYes(o.GetClusterVmidsKnown())
+	hasVM := slices.ContainsFunc(o.GetVms(), func(vm *homelabv1.VirtualMachine) bool { return vm.GetVmid() == vmid })
+	isInCluster := slices.ContainsFunc(o.GetClusterVmids(), func(e *homelabv1.ClusterVmid) bool { return e.GetVmid() == vmid })
+	return isKnown && !hasVM && !isInCluster && !slices.Contains(o.GetLeftoverVmids(), vmid)
 }
 
 // IsMoving reports whether the guest is stopped for its move, and its VM is not retired yet.
