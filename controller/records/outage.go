@@ -19,6 +19,8 @@ type Outage struct {
 	Drains bool `json:"drains,omitempty"`
 	// MayHaveLeft is true if the guest's removal from the cluster has failed with an unknown result.
 	MayHaveLeft bool `json:"mayHaveLeft,omitempty"`
+	// MayLackDisks is true if the move of the VM's disks to a placeholder VM has failed with an unknown result.
+	MayLackDisks bool `json:"mayLackDisks,omitempty"`
 	// LastRan is the hardware with which the VM ran, and LastApplied what the Spec had set of it. They are nil unless the stop is for
 	// new settings.
 	LastRan     *homelabv1.Hardware `json:"lastRan,omitempty"`
@@ -85,12 +87,14 @@ func (r *Run) recordOutage(s *homelabv1.Step, known Lookup, now time.Time) []Wri
 // that step began. mayHaveRun is false if the step is known to have changed nothing.
 func RegainOutage(s *homelabv1.Step, before Outage, mayHaveRun bool, now time.Time) []Write {
 	leaves := s.GetAction() == homelabv1.Action_ACTION_LEAVE || s.GetLeavesFirst()
-	takesNothing := !mayHaveRun || leaves || (isStop(s) && !s.GetKeepsData())
-	if before.Owner == "" || !takesNothing || (!isStop(s) && !IsRemovalStep(s)) {
+	detaches := s.GetAction() == homelabv1.Action_ACTION_DETACH
+	mayBeWhole := !mayHaveRun || leaves || detaches || (isStop(s) && !s.GetKeepsData()) // the return goes by what the hosts show
+	if before.Owner == "" || !mayBeWhole || (!isStop(s) && !IsRemovalStep(s)) {
 		return nil
 	}
 
 	before.MayHaveLeft = mayHaveRun && leaves
+	before.MayLackDisks = mayHaveRun && detaches
 	if s.GetLeavesFirst() && mayHaveRun {
 		before.StoppedAt = now
 	}

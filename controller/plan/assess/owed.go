@@ -22,6 +22,8 @@ func (st *State) OwesReturn(g *Guest) bool {
 		return false
 	case g.Host.Drained: // the end of the drain starts the guest
 		return false
+	case g.Record.Outage.MayLackDisks && len(g.Disks().InPlaceholder()) > 0:
+		return false
 	case g.Situation == Absent:
 		return st.HasRetiredOriginal(g)
 	case g.Situation == Stopped:
