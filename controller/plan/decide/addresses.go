@@ -73,7 +73,8 @@ func checkNewAddresses(p *planner, g *assess.Guest, f *blocker.Reasons) {
 // checkAddressesSilent refuses to bring a guest back while another machine answers at its address. That may be the guest itself, with
 // newer data and even the same MAC.
 func checkAddressesSilent(p *planner, g *assess.Guest) blocker.Reason {
-	if isCopyOfMove := g.VM != nil && g.Record.IsOutOfService(); isCopyOfMove { // the guest has run beside that machine until its move
+	isInMove := g.Record.Move.ID != "" || g.HasJustMoved()
+	if isCopyOfMove := g.VM != nil && g.Record.IsOutOfService() && isInMove; isCopyOfMove { // the guest has run beside that machine until its move
 		return blocker.Reason{}
 	}
 
