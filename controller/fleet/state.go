@@ -331,7 +331,7 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
 		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored,
 		Unconfirmed: w.Request.Unconfirmed, SkipsCleanup: w.Request.SkipsCleanup,
-		Protected:   w.protected, BackupHistories: w.backupHistories,
+		Protected: w.protected, BackupHistories: w.backupHistories,
 		Claims: w.Claims, OpenRequests: w.ownSpec().GoalIDs(), Reserved: w.Request.Reserved,
 	}
 }
