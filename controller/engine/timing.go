@@ -20,6 +20,8 @@ type Timing struct {
 	ReleaseHost time.Duration
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration
+	// GiveWay is how long a run waits for a test, a backup or a copy to give way. After that, the run fails.
+	GiveWay time.Duration
 	// ResponseTimeout is how long a run retries while a host, a guest or the cluster is unreachable.
 	ResponseTimeout time.Duration
 	// RunLock is how long a run waits for the run lock of a dead controller.
@@ -43,7 +45,8 @@ type Timing struct {
 }
 
 var defaultTiming = Timing{
-	Poll: time.Second, ReleaseHost: 20 * time.Second, GuestBusy: time.Minute, RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
+	Poll: time.Second, ReleaseHost: 20 * time.Second, GuestBusy: time.Minute, GiveWay: time.Minute,
+	RunLock: 15 * time.Second, StepsInFlight: 45 * time.Minute,
 	EvidencePoll: 5 * time.Second, EvidenceSlack: 5 * time.Second, HealRetry: time.Minute, SnapshotRetry: 15 * time.Minute,
 	HostReboot: 20 * time.Minute, ResponseTimeout: wait.UnreachableTimeout,
 	PodMinWait: 15 * time.Second, PodExtraWait: workload.ExtraTime,

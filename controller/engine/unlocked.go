@@ -48,7 +48,7 @@ func (sr *stageRun) claimGuests(ctx context.Context, p *homelabv1.Plan) (hasWait
 	}
 
 	var yielding []records.GuestClaim
-	wait.Until(ctx, sr.timing.Poll, sr.timing.GuestBusy, func() bool {
+	wait.Until(ctx, sr.timing.Poll, sr.timing.GiveWay, func() bool {
 		yielding, err = active.findYielding(ctx, claims...)
 		yielding = xslices.Without(yielding, func(c records.GuestClaim) bool { return c.Routine })
 		hasWaited = hasWaited || len(yielding) > 0
