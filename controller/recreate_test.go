@@ -257,12 +257,10 @@ func TestRecreationKilledAtAnyStepBoundaryIsFinishedByTheNextApply(t *testing.T)
 		f := newFleet(t, hostNames(3)...)
 		c := newAppliedCluster(t, f)
 		f.stopSecondServer()
-		c.apply(t.Context(), specWithDataDisk(), "", true)
-		for _, s := range f.steps {
-			if !strings.HasPrefix(s, "takeback/") {
-				// An agent finishes its step even if the caller is gone. The response is then lost.
-				boundaries = append(boundaries, "after "+s)
-			}
+		// The hosts may also get a periodic snapshot meanwhile, so only the plan says which steps belong to the recreation.
+		for _, s := range c.apply(t.Context(), specWithDataDisk(), "", true).plan.GetSteps() {
+			// An agent finishes its step even if the caller is gone. The response is then lost.
+			boundaries = append(boundaries, "after "+s.GetId())
 		}
 	}
 	if len(boundaries) < 11 {
