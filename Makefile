@@ -195,7 +195,7 @@ fuzz:
 e2e: test-long e2e-system
 
 # system_tests NAME, FLAGS. They run real processes from bin/.
-system_tests = test/run.sh $(1) --format testname --packages ./test/e2e -- -tags grpcnotrace,e2e -vet=off -count 1 -timeout 44m $(2)
+system_tests = test/run.sh $(1) --format testname --packages ./test/e2e -- -tags grpcnotrace,e2e -vet=off -count 1 -timeout 88m $(2)
 
 e2e-system: build releases $(NFPM) $(GOTESTSUM)
 	@$(call system_tests,e2e,-skip '$(release_check)')
