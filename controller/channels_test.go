@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -138,7 +137,6 @@ func TestStatusNamesOnlyTheNextMinorVersionThatIsStable(t *testing.T) {
 		}
 		var checks sync.WaitGroup
 		f.tune = func(c *Controller) {
-			c.watcher.ObserveEvery = time.Hour
 			c.api.Chooser.Go = func(check func(context.Context)) { checks.Go(func() { check(t.Context()) }) }
 		}
 		c := f.startController()

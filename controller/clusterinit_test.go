@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -26,9 +25,8 @@ func (a watchedAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) 
 	return a.fakeAgent.Observe(ctx, req)
 }
 
-// watchSecondHost calls beforeObserve before each observation of pve2. It turns off the observations in the background.
+// watchSecondHost calls beforeObserve before each observation of pve2.
 func (f *fakeFleet) watchSecondHost(beforeObserve func(*agentv1.ObserveRequest)) {
-	f.tune = func(c *Controller) { c.watcher.ObserveEvery = time.Hour }
 	f.stopAgent("pve2")
 	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return watchedAgent{a, beforeObserve} }
 	f.startAgent("pve2")

@@ -93,7 +93,6 @@ func TestHealBacksOffAfterFailedRun(t *testing.T) {
 	f := newFleet(t, "pve1")
 	var later atomic.Int64
 	f.tune = func(c *Controller) {
-		c.watcher.ObserveEvery = time.Hour
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }
 		c.planner.MakePlan = func(want assess.Desired, seen assess.Observed, now time.Time) *homelabv1.Plan {
 			if !want.HealOnly {

@@ -43,7 +43,6 @@ func TestScrapeReportsKnownStateWithoutCallingHosts(t *testing.T) {
 	f := newFleet(t, hostNames(3)...)
 	f.tune = func(c *Controller) {
 		c.metrics = gauges.New(c.watcher.Latest)
-		c.watcher.ObserveEvery = time.Hour
 	}
 	c := f.startController()
 	if got := c.scrapeMetrics(t); len(got) != 0 {

@@ -112,7 +112,6 @@ func TestHealNotifiesOfItsRepairUnlessPaused(t *testing.T) {
 func TestPauseDuringACheckAnnouncesNoRepair(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
-	f.tune = func(c *Controller) { c.watcher.ObserveEvery = time.Hour }
 	c := f.startController()
 	c.apply(t.Context(), specWithAutoHeal(), "", true).mustBeComplete(t)
 

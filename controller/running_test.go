@@ -45,6 +45,7 @@ func (f *fakeFleet) startController() *testController {
 	c := must(newController(cfg, version.String(), slog.New(slog.DiscardHandler), f.Creds("controller-1"), f.Key(), f))
 	c.noSync = true
 	c.Now = f.clock.now
+	c.watcher.ObserveEvery = time.Hour // otherwise a slow machine adds background runs to a test
 
 	timing := &c.engine.Timing
 	timing.Poll = 5 * time.Millisecond

@@ -75,7 +75,6 @@ func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
 	f.addHosts(hostNames(command.hosts))
 
 	f.tune = func(c *Controller) {
-		c.watcher.ObserveEvery = time.Hour
 		c.engine.Timing.Poll = time.Millisecond
 		c.engine.Timing.ResponseTimeout = sweepStall + 10*time.Second
 		c.engine.Timing.PodMinWait = 0

@@ -27,7 +27,6 @@ func newUpdatableFleet(t *testing.T, text []byte, notifyURLs ...string) (*fakeFl
 	f.notifyURLs = notifyURLs
 	f.serversReturn = true
 	f.tune = func(c *Controller) {
-		c.watcher.ObserveEvery = time.Hour
 		c.engine.Timing.PodMinWait = 0
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.planner.MakePlan = f.planAndWait
