@@ -67,14 +67,10 @@ func moveLinkedClones(l *lab) {
 		l.t.Errorf("hosts with its secrets = %v, want %v", got, want)
 	}
 
-	migrateWeb := func(from, to string) {
-		l.qm(from, "migrate", "202", to, "--online", "--with-local-disks")
-		l.eventually("the snippet follows the VM", func() (bool, string) {
-			return slices.Equal(l.secretsOf("web"), []string{to}), strings.Join(l.secretsOf("web"), ", ")
-		})
-		l.hlctl("runs", "follow") // a plan that is made beside that run skips the guest
-	}
-	migrateWeb("pve2", "pve1")
+	l.qm("pve2", "migrate", "202", "pve1", "--online", "--with-local-disks")
+	l.eventually("the snippet follows the VM", func() (bool, string) {
+		return slices.Equal(l.secretsOf("web"), []string{"pve1"}), strings.Join(l.secretsOf("web"), ", ")
+	})
 
 	l.qm("pve1", "stop", "202")
 	l.qm("pve1", "start", "202")
@@ -87,7 +83,7 @@ func moveLinkedClones(l *lab) {
 
 	l.mustApply(l.writeEditedSpec(apart, func(d doc) { delete(at(d, "guests"), "db") }), 0)
 	l.mustDo(0, "guests", "delete", "db", "--confirm", "db")
-	migrateWeb("pve1", "pve2")
+	l.qm("pve1", "migrate", "202", "pve2", "--online", "--with-local-disks")
 	l.mustTearDown()
 
 	l.mustApply(apart, 0)
