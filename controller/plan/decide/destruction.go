@@ -83,6 +83,7 @@ func checkRecreatable(p *planner, g *assess.Guest, f *blocker.Reasons) {
 	}
 	checkNewVM(p, g, f)
 	f.Add(p.CheckReproducible(g, assess.NewDisk))
+	f.Add(checkDisksStayOnHost(p, g))
 	f.Add(checkCDSlotFree(g))
 	f.Add(checkMountsReturn(p, g))
 	if p.InCluster(g) {

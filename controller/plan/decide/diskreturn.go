@@ -85,6 +85,15 @@ func explainPendingDisk(g *assess.Guest, volid string) blocker.Reason {
 		remediation.Restart.To("to apply the change", g.Name), remediation.OnHost(g.Host.Name, "to revert it", "qm set %d --revert SLOT", g.VMID))
 }
 
+// checkDisksStayOnHost refuses a recreation on another host if a disk is to return. The placeholder VM stays on the old host.
+func checkDisksStayOnHost(p *planner, g *assess.Guest) blocker.Reason {
+	if g.Target == nil || len(g.Disks().Returning()) == 0 {
+		return blocker.Reason{}
+	}
+	return blocker.Refused(fmt.Sprintf("the Spec places the guest on %s, and its data disks cannot return to a new VM there", g.Target.Name)).With(
+		remediation.Apply.To("to move the guest first"), p.SetKeyFix("to recreate it where it is, ", "guests."+g.Name+".host", g.Host.Name))
+}
+
 // checkCDSlotFree refuses a recreation after which the guest's CD drive would have the slot of a returning disk.
 func checkCDSlotFree(g *assess.Guest) blocker.Reason {
 	if cmp.Or(g.SpecEntry, g.Want).CDROM == "" || !slices.Contains(g.Disks().Returning(), diskslot.CDROM) {
