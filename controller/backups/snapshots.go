@@ -101,7 +101,6 @@ func (h host) getSnapshot(ctx context.Context, snap *homelabv1.Snapshot) (io.Rea
 func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy) {
 	files, _ := b.own.List(ctx)
 	var empty []backup.File
-	defer func() { b.withoutSnapshots.Store(&empty) }()
 	for _, file := range files {
 		c, err := b.peekSnapshots(ctx, file)
 		if err == nil && len(c.Snapshots()) == 0 {
@@ -122,6 +121,8 @@ func (b *Backups) snapshotsInOwnBackups(ctx context.Context) (all []snapshotCopy
 			all = append(all, snapshotCopy{Snapshot: snap.Snapshot, origin: file.Name, fromBackup: true, open: open})
 		}
 	}
+
+	b.withoutSnapshots.Store(&empty)
 	return b.withoutDeleted(ctx, all)
 }
 

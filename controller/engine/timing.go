@@ -20,7 +20,7 @@ type Timing struct {
 	ReleaseHost time.Duration
 	// GuestBusy is how long a run waits for a Proxmox lock or task on a guest. After that, it skips the guest.
 	GuestBusy time.Duration
-	// GiveWay is how long a run waits for a test, a backup or a copy to give way. After that, the run fails.
+	// GiveWay is how long a run waits for a test, a backup or a copy to give way.
 	GiveWay time.Duration
 	// ResponseTimeout is how long a run retries while a host, a guest or the cluster is unreachable.
 	ResponseTimeout time.Duration

@@ -71,7 +71,7 @@ func (r *run) takeClaim(ctx context.Context, own records.GuestClaim) error {
 		return err
 	}
 
-	wait.Until(ctx, r.timing.Poll, r.timing.GuestBusy, func() bool {
+	wait.Until(ctx, r.timing.Poll, r.timing.GiveWay, func() bool {
 		yielding, _ := r.active.findYielding(ctx, own) // none of them changes the guest
 		return len(yielding) == 0
 	})

@@ -146,7 +146,7 @@ func (st *State) findRivalArchive(g *Guest) (rival *homelabv1.Archive) {
 			}
 		}
 	}
-	if rival == nil || !rival.GetAt().AsTime().After(began) {
+	if !rival.GetAt().AsTime().After(began) {
 		return nil
 	}
 	return rival
