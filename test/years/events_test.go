@@ -219,17 +219,11 @@ func (w *world) recreate(e event) {
 		return
 	}
 
-	line := fmt.Sprintf("guests recreate %s --yes --destroy %[1]s", e.target)
 	guest := w.findEntry(e.target)
-	if !guest.hasUnnamedDisk {
-		go w.hlctl(line)
-		return
-	}
-
-	guest.unmounts++ // homelab refuses to recreate a guest whose mount would not return
+	guest.recreations++
 	go func() {
-		w.hlctl(line)
-		w.withLock(func() { guest.unmounts-- })
+		w.hlctl(fmt.Sprintf("guests recreate %s --yes --destroy %[1]s", e.target))
+		w.withLock(func() { guest.recreations-- })
 	}()
 }
 

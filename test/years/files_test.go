@@ -45,7 +45,7 @@ func (w *world) probeDataDisk(v *memorytest.VM, look *homelabv1.GuestLook) {
 	}
 
 	look.K3S.System.Disks = []string{dataSlot}
-	if e.unmounts > 0 {
+	if e.hasUnnamedDisk && e.recreations > 0 { // the user has unmounted it, because homelab refuses if a mount would not return
 		return
 	}
 

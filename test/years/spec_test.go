@@ -52,8 +52,8 @@ type entry struct {
 	isAdopted bool
 	// hasUnnamedDisk says that the Spec lacks the data disk.
 	hasUnnamedDisk bool
-	// unmounts counts the recreations for which the user has unmounted such a disk.
-	unmounts int
+	// recreations counts the commands that recreate the guest now.
+	recreations int
 }
 
 // hostNames returns the hosts. The first one runs the controller.
