@@ -84,6 +84,11 @@ func moveLinkedClones(l *lab) {
 	l.mustApply(l.writeEditedSpec(apart, func(d doc) { delete(at(d, "guests"), "db") }), 0)
 	l.mustDo(0, "guests", "delete", "db", "--confirm", "db")
 	l.qm("pve1", "migrate", "202", "pve2", "--online", "--with-local-disks")
+	l.eventually("the snippet leaves the old host", func() (bool, string) {
+		left, _ := filepath.Glob(l.path("hosts", "pve1", "root/var/lib/vz/snippets/hl-homelab-web-*"))
+		return len(left) == 0, strings.Join(left, ", ")
+	})
+	l.hlctl("runs", "follow") // a plan that is made beside that run skips the guest
 	l.mustTearDown()
 
 	l.mustApply(apart, 0)
