@@ -15,7 +15,8 @@ func (g *Guest) AwaitsTakeBack() bool {
 // explainRenumbered refuses all work on a guest without a VM until its renumbered VM is taken back. An interrupted recreation is
 // finished instead, because its disks are newer than any backup.
 func explainRenumbered(g *Guest) blocker.Reason {
-	if len(g.Renumbered) == 0 || g.Record.Recreating || len(g.Disks().Waiting()) > 0 {
+	hasNewerDisks := g.Record.Recreating && !g.hasLostDisksInRecreation()
+	if len(g.Renumbered) == 0 || hasNewerDisks || len(g.Disks().Waiting()) > 0 {
 		return blocker.Reason{}
 	}
 	at := g.Renumbered[0]
