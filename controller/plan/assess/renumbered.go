@@ -15,13 +15,19 @@ func (g *Guest) AwaitsTakeBack() bool {
 // explainRenumbered refuses all work on a guest without a VM until its renumbered VM is taken back. An interrupted recreation is
 // finished instead, because its disks are newer than any backup.
 func explainRenumbered(g *Guest) blocker.Reason {
-	hasNewerDisks := g.Record.Recreating && !g.hasLostDisksInRecreation()
-	if len(g.Renumbered) == 0 || hasNewerDisks || len(g.Disks().Waiting()) > 0 {
+	if len(g.Renumbered) == 0 || (g.Record.Recreating && !g.isRestoredAfterLossInRecreation()) || len(g.Disks().Waiting()) > 0 {
 		return blocker.Reason{}
 	}
 	at := g.Renumbered[0]
 	return blocker.Refused(fmt.Sprintf("VM %d on %s was restored from a backup of this guest (VM %d)", at.VM.GetVmid(), at.Host, at.FormerVMID)).With(
 		remediation.Apply.To("to take the VM back"))
+}
+
+// isRestoredAfterLossInRecreation reports whether a recreation has lost the guest's disks, and the renumbered VM was restored after
+// that recreation began.
+func (g *Guest) isRestoredAfterLossInRecreation() bool {
+	began := g.Record.SavedAt
+	return g.hasLostDisksInRecreation() && !began.IsZero() && g.Renumbered[0].VM.GetLastRestore().AsTime().After(began)
 }
 
 // IsCopyOlderThanArchive reports whether a guest awaits the take-back of a VM that is not known to have been restored after the guest's
