@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/homeiac/homelab/test/expect"
 )
@@ -123,8 +124,31 @@ func (l *lab) mustSettleInOneApply(spec string, guests ...string) runResult {
 	l.t.Helper()
 	a := l.mustApply(spec, 0)
 	l.mustBeHealthy(guests...)
+	l.awaitEndOfGuestAgentCalls()
 	l.mustChangeNothing(spec)
 	return a
+}
+
+// awaitEndOfGuestAgentCalls waits for a check in the background that began before a guest accepted SSH. Such a check makes all
+// its calls through the QEMU guest agent, one right after the other.
+func (l *lab) awaitEndOfGuestAgentCalls() {
+	l.t.Helper()
+	const longestGap = 2 * time.Second
+	var seen int
+	var changed time.Time
+	l.eventually("no check uses the QEMU guest agent", func() (bool, string) {
+		count := 0
+		for _, c := range l.calls() {
+			if slices.Contains(c.Argv, "exec") {
+				count++
+			}
+		}
+		if count != seen {
+			seen = count
+			changed = time.Now()
+		}
+		return time.Since(changed) > longestGap, fmt.Sprint(count, " calls")
+	})
 }
 
 // awaitHealth waits until a guest is shown in one state of health, and gives it.
