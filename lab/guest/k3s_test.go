@@ -120,12 +120,12 @@ func (g *testGuest) mustInstall(role, config string) *testGuest {
 
 // joinServer installs a server while another one may join. etcd drops one of two changes of
 // its members that come at once (raft's pending configuration change), and tells nobody:
-// k3s then ends after 10 s, and has to be started again.
+// k3s then ends after 10 s, and has to be started again. The timeout of k3s and that of etcd expire together, so either may be logged.
 func (g *testGuest) joinServer(config string) {
 	g.t.Helper()
 	if out, code := g.install("server", config); code != 0 {
 		log := g.mustRun("sudo journalctl -u k3s --no-pager -o cat")
-		if !strings.Contains(log, "ETCD join failed: context deadline exceeded") {
+		if !regexp.MustCompile(`ETCD join failed: .*(context deadline exceeded|request timed out)`).MatchString(log) {
 			g.t.Fatalf("%s: install server: exit %d\n%s\n%s", g.name, code, out, log)
 		}
 		g.mustRun("sudo systemctl restart k3s")
