@@ -8,6 +8,7 @@ import (
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
 )
@@ -15,7 +16,11 @@ import (
 // restoreVM sends the step that restores a VM. If its archive proves damaged, it goes on to the earlier one that the plan has named.
 func (r *run) restoreVM(ctx context.Context, s *homelabv1.Step) (*agentv1.StepResult, stepOutcome) {
 	archive := s.GetVmRestore().GetArchive()
+	began := r.fleet.Now()
 	result, v := r.sendWithRetries(ctx, s)
+	if v.err == nil && !action.IsOfMove(s) {
+		r.fleet.RecordRestoreOfLostVM(ctx, s.GetUuid(), began)
+	}
 	if !errors.Is(v.err, errdefs.ErrDamaged) {
 		return result, v
 	}

@@ -66,6 +66,14 @@ func (f *Fleet) ChangeBackupHistory(ctx context.Context, uuid string, change fun
 	return f.Store.Volumes.PutHistory(ctx, uuid, h)
 }
 
+// RecordRestoreOfLostVM records when a restore began that has succeeded. Without that record, the VM counts from its first observation.
+func (f *Fleet) RecordRestoreOfLostVM(ctx context.Context, uuid string, began time.Time) {
+	err := f.ChangeBackupHistory(ctx, uuid, func(h *records.BackupHistory) { h.Generation = h.Generation.AfterRestore(began) })
+	if err != nil {
+		f.Log.Warn("start of a restore not recorded", "uuid", uuid, "error", err)
+	}
+}
+
 // TrackBackedUpVMs records the vmgenid and the retention of each VM that a job backs up. It writes a history only after a change.
 func (f *Fleet) TrackBackedUpVMs(ctx context.Context) (err error) {
 	seen := f.findBackedUpVMs(ctx)

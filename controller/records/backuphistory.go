@@ -26,18 +26,28 @@ type BackupHistory struct {
 
 // Generation is a VM's vmgenid.
 type Generation struct {
+	// ID is empty between the restore of a lost VM and its first observation.
 	ID string `json:"id"`
-	// Seen is when the controller first saw that value, and Previous when it first saw the value before.
+	// Seen is when the controller first saw that value or began the restore that made it, and Previous is that time for the value before.
 	Seen     time.Time `json:"seen"`
 	Previous time.Time `json:"previous,omitzero"`
 }
 
 // WithID returns the generation after an observation.
 func (g Generation) WithID(id string, now time.Time) Generation {
-	if id == g.ID {
+	if id == g.ID || (g.ID == "" && !g.Seen.IsZero()) {
+		g.ID = id
 		return g
 	}
 	return Generation{ID: id, Seen: now, Previous: g.Seen}
+}
+
+// AfterRestore returns the generation after homelab has restored a lost VM. No backup of another copy since began belongs to the guest.
+func (g Generation) AfterRestore(began time.Time) Generation {
+	if wasObserved := g.Seen.After(began); wasObserved {
+		return Generation{ID: g.ID, Seen: began, Previous: g.Previous}
+	}
+	return Generation{Seen: began, Previous: g.Seen}
 }
 
 // AddBackup adds the totals of a backup. A drop that a restore explains by what it has set aside is no loss.

@@ -53,7 +53,7 @@ func ClearFailures(guest string) Write {
 	}}
 }
 
-// MarkRestored marks a record as restored from a backup. Its VM may have booted since.
+// MarkRestored marks a record as restored from a backup. Its VM may have booted since, so its outage owes nothing.
 func MarkRestored(guest string) Write {
 	return Update(guest, func(rec *Guest) {
 		rec.Stale = true

@@ -97,21 +97,27 @@ func specGuest(st *State, name string) *Guest {
 	return g
 }
 
-// hostToLeave returns the recorded host of a guest that the Spec puts elsewhere, or nil. The recorded VM
-// must still be there: otherwise Proxmox has moved it.
+// hostToLeave returns the host of a guest that the Spec puts elsewhere, or nil. That must be the recorded host: otherwise Proxmox has
+// moved the VM, and only a person knows where the guest belongs.
 func hostToLeave(st *State, g *Guest) *inventory.Host {
-	if g.Record.Host == "" || g.Record.Host == g.Want.Host {
-		return nil
-	}
-	from := st.Fleet.Hosts[g.Record.Host]
 	there := st.Fleet.Ours[g.Name]
-	if from == nil || !from.Want.Enabled || len(there) != 1 {
+	if g.Record.Host == "" || len(there) != 1 || there[0].Host == g.Want.Host || there[0].VM.GetUuid() != g.Record.UUID {
 		return nil
 	}
-	if asRecorded := there[0].Host == from.Name && there[0].VM.GetUuid() == g.Record.UUID; !asRecorded {
+
+	from := st.Fleet.Hosts[there[0].Host]
+	if from == nil || !from.Want.Enabled || (from.Name != g.Record.Host && !mayStartAfterMigration(st, g, from, there[0].VM)) {
 		return nil
 	}
 	return from
+}
+
+// mayStartAfterMigration reports whether a repair or a return looks after a stopped VM on the host to which its owner has migrated it.
+func mayStartAfterMigration(st *State, g *Guest, host *inventory.Host, vm *homelabv1.VirtualMachine) bool {
+	recorded := st.Fleet.Hosts[g.Record.Host]
+	wasMigrated := recorded != nil && st.Fleet.SamePVE(recorded, host) && vm.GetVmid() == g.Record.VMID
+	isOff := vm.GetPower() == homelabv1.Power_POWER_STOPPED && !UnderHA(vm)
+	return wasMigrated && isOff && (st.Desired.HealOnly || st.Desired.Operation.Is(OpReturn))
 }
 
 // setIdentity sets UUID and Generation. A missing VM is created again with its old uuid if it stays on

@@ -18,7 +18,7 @@ func (st *State) HasDeadOwner(g *Guest) bool {
 // OwesReturn reports whether the outage of a guest is still to be undone, as far as its record, its Spec and its VM show.
 func (st *State) OwesReturn(g *Guest) bool {
 	switch {
-	case g.Record.Stale, g.Want.IsStandby(), g.Host == nil, g.Lost != nil, st.Desired.DiscardedFor != "":
+	case g.Want.IsStandby(), g.Host == nil, g.Lost != nil, st.Desired.DiscardedFor != "":
 		return false
 	case g.Host.Drained: // the end of the drain starts the guest
 		return false

@@ -61,7 +61,7 @@ func returnToService(p *planner, op assess.Operation) {
 func restoreSettings(p *planner, g *assess.Guest) {
 	var changes []*homelabv1.Change
 	switch {
-	case g.VM == nil, g.Blocked.Blocks(), g.Record.Stale, p.HasRetiredOriginal(g):
+	case g.VM == nil, g.Blocked.Blocks(), p.HasRetiredOriginal(g):
 	case g.Record.Move.OnbootOff && !g.VM.GetOnboot():
 		changes = change.EnableOnboot(g.VM.GetHardware())
 	case g.Situation == assess.Stopped && p.OwesReturn(g):

@@ -159,7 +159,7 @@ func (c *markCorrector) correctSpecGuests(st *assess.State) {
 			rec.Renumber(g.VMID, rec.VMID)
 			rec.Host = g.Want.Host
 		case rec.Host != g.Want.Host:
-			// Proxmox moved the VM, and the Spec agrees.
+			// Proxmox moved the VM, and the Spec agrees or a repair starts the VM there.
 			rec.MovedFrom = rec.Host
 			rec.Host = g.Want.Host
 		case !slices.Contains(c.Guests, g.Name): // correctNames has not moved it

@@ -116,7 +116,8 @@ func (g *guest) agreesWith(sp *spec.Spec, vm *homelabv1.VirtualMachine, probe *h
 		otherMount := probe != nil && d.Mount != g.rec.Mounts[d.Slot]
 		return !change.HasSize(size, d.Size) || otherMount
 	}
-	sameDisks := len(assess.DataSlots(vm)) == len(want.DataDisks) && !slices.ContainsFunc(want.DataDisks, differs)
+	mayLackDisk := g.isRecovered && len(assess.DataSlots(vm)) != len(want.DataDisks) // after an apply, a further disk is the owner's
+	sameDisks := !mayLackDisk && !slices.ContainsFunc(want.DataDisks, differs)
 
 	switch {
 	case !sameSizes || !sameAddresses || !sameDisks:
