@@ -198,6 +198,10 @@ func (r *run) awaitHost(ctx context.Context, s *homelabv1.Step, cause error) (v 
 		return nil
 	}
 
+	if s.GetAction() == homelabv1.Action_ACTION_REBOOT { // the reboot may have begun, although its reply was lost
+		_, _ = r.poller.waitUntil(r.timing.HostReboot-r.timing.ResponseTimeout, func() bool { return observe() == nil })
+	}
+
 	var silence error
 	reported := ""
 	isIdle = wait.Until(ctx, r.timing.Poll, r.timing.StepsInFlight, func() bool {

@@ -40,14 +40,16 @@ type pruningResult struct {
 	failure string
 }
 
+// isDue reports whether there is a new listing, and no run uses an archive.
+func (t *pruningTask) isDue(listed time.Time, claims []records.GuestClaim) bool {
+	last := t.settled.Load()
+	return !listed.IsZero() && (last == nil || listed.After(last.listed)) && !slices.ContainsFunc(claims, records.GuestClaim.IsLong)
+}
+
 // PruneArchives starts the pruning of a Spec's archives in the background, once after each listing. The pruning also writes the holds.
 func (r *Reconciler) PruneArchives(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	t := &r.tasksOf(w.SpecID()).pruning
-	listed := w.LastListing("")
-	last := t.settled.Load()
-	isDue := !listed.IsZero() && (last == nil || listed.After(last.listed))
-	usesArchive := slices.ContainsFunc(w.Claims, records.GuestClaim.IsLong)
-	if !isDue || usesArchive || w.Paused != "" || w.IsRecovered() || !r.isReady(&t.task) || !r.isLockFree(ctx) {
+	if !t.isDue(w.LastListing(""), w.Claims) || !r.mayStart(ctx, &t.task, w) {
 		return
 	}
 

@@ -56,9 +56,7 @@ func (r *Reconciler) Reconcile(ctx context.Context, sp *spec.Spec, w fleet.State
 			break // the goal is about to take the fleet's lock
 		}
 	}
-	if w.Paused == "" {
-		r.returnGuests(ctx, sp, w)
-	}
+	r.returnGuests(ctx, sp, w)
 	r.Heal(ctx, sp, w)
 	r.PlaceSnippets(ctx, sp, w)
 	r.UpdateInWindow(ctx, sp, w)

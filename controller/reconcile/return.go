@@ -26,8 +26,8 @@ const ByReturn = "return"
 // itself has stopped them.
 func (r *Reconciler) returnGuests(ctx context.Context, sp *spec.Spec, w fleet.State) {
 	t := &r.tasksOf(w.SpecID()).returning
-	host := findAbandonedDrain(w)
-	if (host == "" && !w.HasOutage()) || w.IsRecovered() || !r.isReady(t) || !r.isLockFree(ctx) {
+	host := findAbandonedDrain(w, r.fleet.Now())
+	if (host == "" && !w.HasOutage()) || !r.mayStart(ctx, t, w) {
 		return
 	}
 	if host != "" {
@@ -51,12 +51,13 @@ func (r *Reconciler) returnGuests(ctx context.Context, sp *spec.Spec, w fleet.St
 }
 
 // findAbandonedDrain returns a host whose drain has a dead owner, and can be ended now. It returns "" if there is none.
-func findAbandonedDrain(w fleet.State) string {
+func findAbandonedDrain(w fleet.State, now time.Time) string {
 	for _, host := range slices.Sorted(maps.Keys(w.Drained)) {
 		d := w.Drained[host]
 		isOpen := slices.ContainsFunc(w.Specs.All, func(one *specs.Spec) bool { return one.Goal(d.Owner) != nil })
 		seen := w.Hosts[host]
-		isRebooting := w.Maintenance[records.HostMachine(host)].State == records.Rebooting && seen.Observation.GetBootId() == d.BootID
+		m := w.Maintenance[records.HostMachine(host)]
+		isRebooting := m.State == records.Rebooting && seen.Observation.GetBootId() == d.BootID && !m.IsOverdue(now) // a reboot can fail to begin
 		isGivenUp := slices.ContainsFunc(d.Guests, func(name string) bool {
 			return w.Guests[name].Stale || len(w.Guests[name].Attempts) >= assess.MaxAttempts
 		})

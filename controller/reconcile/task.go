@@ -1,8 +1,11 @@
 package reconcile
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/homeiac/homelab/controller/fleet"
 )
 
 // task is the state of one kind of work in the background.
@@ -14,6 +17,11 @@ type task struct {
 // isReady reports whether a task neither runs, nor rests after its last attempt.
 func (r *Reconciler) isReady(t *task) bool {
 	return !t.running.Load() && r.fleet.Now().UnixNano() >= t.after.Load()
+}
+
+// mayStart reports whether a task may change something now. The Spec from a backup may be older than the user's file.
+func (r *Reconciler) mayStart(ctx context.Context, t *task, w fleet.State) bool {
+	return w.Paused == "" && !w.IsRecovered() && r.isReady(t) && r.isLockFree(ctx)
 }
 
 // start runs work in the background, unless the task already runs. work returns how long the task rests afterwards.

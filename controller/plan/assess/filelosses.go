@@ -1,6 +1,8 @@
 package assess
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"time"
 
@@ -8,7 +10,10 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/words"
+	"github.com/homeiac/homelab/internal/pve/diskslot"
 )
 
 // deletedClaimPeriod is how long an archive is held for deleted claims.
@@ -16,12 +21,12 @@ const deletedClaimPeriod = 30 * 24 * time.Hour
 
 // FileLossesOf returns the open losses of a guest's volumes, oldest first. A loss needs an archive that may bring the files back.
 func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
-	history := st.Desired.BackupHistories[g.UUID]
+	history := st.Desired.BackupHistories[cmp.Or(g.UUID, g.Record.UUID)]
 	if !history.HasLosses() {
 		return nil
 	}
 
-	for _, v := range st.DataToTest(g) {
+	for _, v := range st.withUnseenDisks(g, st.DataToTest(g), history) {
 		folder := history.Folders[v.GetPath()]
 		for _, loss := range folder.Losses {
 			held, ok := folder.FindHeld(loss, func(at int64) bool { return findPossibleArchive(v, at) != nil })
@@ -37,6 +42,24 @@ func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
 	slices.SortStableFunc(all, func(a, b *homelabv1.FileLoss) int { return a.GetNoticed().AsTime().Compare(b.GetNoticed().AsTime()) })
 	limitHolds(all)
 	return all
+}
+
+// withUnseenDisks adds the data disks that only the history knows while a guest cannot be probed. The reboot of its host ends no loss.
+func (st *State) withUnseenDisks(g *Guest, data []*homelabv1.VolumeStatus, history records.BackupHistory) []*homelabv1.VolumeStatus {
+	if fact.IsYes(g.Probe.GetSsh()) || g.hasLostVM() {
+		return data
+	}
+
+	for _, folder := range slices.Sorted(maps.Keys(history.Folders)) {
+		overlaps := func(v *homelabv1.VolumeStatus) bool {
+			return v.GetGuest() == g.Name && diskslot.Overlap(v.GetPath(), folder)
+		}
+		isJudged := slices.ContainsFunc(slices.Concat(data, st.CoverageOf(g.Name), st.DataDisksOf(g), st.DeletedVolumes()), overlaps)
+		if !isJudged && !diskslot.Overlap(k3s.StorageDir, folder) {
+			data = append(data, &homelabv1.VolumeStatus{Guest: g.Name, Path: folder, Coverage: homelabv1.Coverage_COVERAGE_UNKNOWN})
+		}
+	}
+	return data
 }
 
 // limitHolds leaves the holds to the oldest losses. Those are the ones whose archives the retention would delete first.
