@@ -19,10 +19,11 @@ type fakeStorage struct {
 	archives []*homelabv1.Archive
 	deleted  []string
 	changed  []string
+	failure  string
 }
 
 func (f *fakeStorage) ListArchives(context.Context, *driverv1.ListArchivesRequest) (*driverv1.ListArchivesResponse, error) {
-	return &driverv1.ListArchivesResponse{Archives: f.archives}, nil
+	return &driverv1.ListArchivesResponse{Archives: f.archives, Failure: f.failure}, nil
 }
 
 func (f *fakeStorage) DeleteArchive(_ context.Context, req *driverv1.DeleteArchiveRequest, _ driver.Report) error {
@@ -47,6 +48,7 @@ func TestArchiveIsDeletedOnlyAsItWasJudged(t *testing.T) {
 		"its notes are new":    {change: func(f *fakeStorage) { f.archives[1].Notes += " keep" }, refused: true},
 		"it has got a hold":    {change: func(f *fakeStorage) { f.archives[1].Words = []string{backupjob.Passed} }, refused: true},
 		"it was replaced":      {change: func(f *fakeStorage) { f.archives[1].Mark = "other" }, refused: true},
+		"the listing fails":    {change: func(f *fakeStorage) { f.failure = "timeout" }, refused: true},
 		"the kept one is gone": {change: func(f *fakeStorage) { f.archives = f.archives[1:] }, refused: true},
 	} {
 		storage := &fakeStorage{archives: []*homelabv1.Archive{{Volid: "new", Mark: "m", Notes: notes}, {Volid: "old", Mark: "m", Notes: notes}}}
@@ -92,4 +94,32 @@ func TestFullStorageKeepsItsOldHoldAndIsStillPruned(t *testing.T) {
 	expect.ErrorText(t, "the pruning", err, "no space left")
 	expect.DeepEqual(t, "changed", storage.changed, []string{"new"})
 	expect.DeepEqual(t, "deleted", storage.deleted, []string{"old"})
+}
+
+func TestArchiveOfOthersIsNeverDeleted(t *testing.T) {
+	for _, a := range []*homelabv1.Archive{{Volid: "old", Mark: "m", Notes: "mine"}, {Volid: "old", Notes: "web homelab-job-0123456789"}} {
+		storage := &fakeStorage{archives: []*homelabv1.Archive{a}}
+		pruning := &homelabv1.ArchivePruning{Deletes: []*homelabv1.JudgedArchive{{Volid: "old", Mark: a.GetMark(), Notes: a.GetNotes()}}}
+
+		_, err := (&site{driver: storage}).carryOutPruning(t.Context(), pruning, func(*homelabv1.Event) {})
+		expect.ErrorText(t, "the pruning", err, "has not made")
+		expect.None(t, "deleted", storage.deleted)
+	}
+}
+
+func TestNotesOfAnArchiveThatIsGoneAreNotWritten(t *testing.T) {
+	storage := &fakeStorage{}
+	pruning := &homelabv1.ArchivePruning{Changes: []*homelabv1.ArchiveChange{{Archive: &homelabv1.JudgedArchive{Volid: "gone"}}}}
+
+	_, err := (&site{driver: storage}).carryOutPruning(t.Context(), pruning, func(*homelabv1.Event) {})
+	expect.NoError(t, "the pruning", err)
+	expect.None(t, "changed", storage.changed)
+}
+
+func TestHostThatShutsDownPrunesNothing(t *testing.T) {
+	s := newScene(t, "web")
+	s.shutDownHost()
+
+	_, err := s.keeper.pruneArchives(t.Context(), s.req, func(*homelabv1.Event) {})
+	expect.ErrorText(t, "the pruning", err, "shutting down")
 }

@@ -23,14 +23,14 @@ func (w jobWorld) afterPruning(a *homelabv1.Archive, change func(*assess.Desired
 
 	result := &homelabv1.ArchiveChange{Words: a.GetWords(), Protected: a.GetProtected()}
 	for _, s := range p.GetSteps() {
+		isIt := func(c *homelabv1.ArchiveChange) bool { return c.GetArchive().GetVolid() == a.GetVolid() }
+		if i := slices.IndexFunc(s.GetPruning().GetChanges(), isIt); i >= 0 {
+			result = s.GetPruning().GetChanges()[i]
+			continue // the agent would refuse to delete an archive that it has changed
+		}
 		for _, deleted := range s.GetPruning().GetDeletes() {
 			if deleted.GetVolid() == a.GetVolid() {
 				return "deleted"
-			}
-		}
-		for _, c := range s.GetPruning().GetChanges() {
-			if c.GetArchive().GetVolid() == a.GetVolid() {
-				result = c
 			}
 		}
 	}
@@ -150,8 +150,54 @@ func TestDeletedClaimHoldsAnArchiveForAMonthUnlessTheNextBackupNeedsItsRoom(t *t
 
 	w.Archives = slices.Delete(w.Archives, 2, 3)
 	expect.Equal(t, "just after a pruning", w.afterPruning(last, deletedAgo(60*time.Hour, false)), held)
+	w.nas().FreeBytes = 1 << 40
+	expect.Equal(t, "with room and no surplus", w.afterPruning(last, deletedAgo(60*time.Hour, true)), held)
+	w.nas().FreeBytes = 1 << 30
 	expect.Equal(t, "without room", w.afterPruning(last, deletedAgo(60*time.Hour, true)), "deleted")
 
 	w.Now = w.Now.Add(30 * day)
 	expect.Equal(t, "after a month", w.afterPruning(last, deletedAgo(30*day+60*time.Hour, false)), "deleted")
+}
+
+func TestStaleArchiveIsDeletedOnlyWithProof(t *testing.T) {
+	for name, c := range map[string]struct {
+		happen func(jobWorld, *homelabv1.Archive)
+		want   string
+	}{
+		"nothing is in doubt":   {func(jobWorld, *homelabv1.Archive) {}, "deleted"},
+		"the job has no record": {func(w jobWorld, _ *homelabv1.Archive) { w.job().Comment = "" }, "[stale] flag false"},
+		"it has another VMID": {func(w jobWorld, a *homelabv1.Archive) {
+			a.Vmid = 777
+			a.Mark = w.Mark("worker-1", 777, a.GetUuid(), 1)
+			a.Volid = strings.Replace(a.GetVolid(), "-201-", "-777-", 1)
+		}, "[stale] flag false"},
+	} {
+		w := newPruningWorld(t)
+		w.host.VMs[201].Vmgenid = "live"
+		for age := range time.Duration(2) {
+			a := w.addNoted(age*day, jobNotes)
+			a.Vmgenid = "old"
+			a.Words = []string{backupjob.Stale}
+		}
+
+		c.happen(w, w.Archives[1])
+		expect.Equal(t, name, w.afterPruning(w.Archives[1], func(*assess.Desired) {}), c.want)
+	}
+}
+
+func TestHoldEndsOnlyWhenItsBackupsAreCountedAndItsHostAllowsIt(t *testing.T) {
+	w := newPruningWorld(t)
+	a := w.addNoted(20*day, manualNotes)
+	a.Protected = true
+	a.Words = []string{backupjob.Protected}
+	const held = "[protected] flag true"
+	unchanged := func(*assess.Desired) {}
+	expect.Equal(t, "after 14 days", w.afterPruning(a, unchanged), "[] flag false")
+
+	expect.Equal(t, "while a backup may show a loss", w.afterPruning(a, func(want *assess.Desired) {
+		want.Operation.Pruning = &assess.PruningRequest{Listed: w.Now, Uncounted: []string{a.GetUuid()}}
+	}), held)
+
+	w.host.Paused = true
+	expect.Equal(t, "while the host is paused", w.afterPruning(a, unchanged), held)
 }

@@ -107,7 +107,11 @@ func TestNothingIsPrunedWhile(t *testing.T) {
 	for name, change := range map[string]change{
 		"changes are paused":        func(_ jobWorld, want *assess.Desired) { want.Paused = "by a test" },
 		"the Spec is from a backup": func(_ jobWorld, want *assess.Desired) { want.Recovered = true },
-		"the archive is held":       func(w jobWorld, _ *assess.Desired) { w.Archives[2].Words = []string{backupjob.Passed} },
+		"a run reads an archive": func(_ jobWorld, want *assess.Desired) {
+			want.Claims = []records.GuestClaim{{Guest: "server-1", Action: homelabv1.Action_ACTION_COPY_FILES}}
+		},
+		"its host is paused":  func(w jobWorld, _ *assess.Desired) { w.host.Paused = true },
+		"the archive is held": func(w jobWorld, _ *assess.Desired) { w.Archives[2].Words = []string{backupjob.Passed} },
 		"a file list is being made": func(w jobWorld, want *assess.Desired) {
 			want.Operation.Pruning = &assess.PruningRequest{Listed: w.Now, Uncounted: []string{w.Archives[0].GetUuid()}}
 		},
@@ -149,6 +153,26 @@ func TestNothingIsPrunedWhileAVMIsRestored(t *testing.T) {
 	host.Vms = append(host.Vms, &homelabv1.VirtualMachine{Vmid: 900, Tasks: []string{"UPID:pve1:1:2:3:qmrestore:900:root@pam:"}})
 
 	expect.None(t, "steps", plan.Make(want, seen, w.Now).GetSteps())
+
+	want.Paused = "by a test"
+	expect.None(t, "notes during a pause", plan.Make(want, seen, w.Now).GetNotes())
+}
+
+func TestNothingIsPrunedWhileAHostOfTheJobLacksItsStorage(t *testing.T) {
+	world := newQuickStart(t, 2)
+	world.AddBackupStorage()
+	w := jobWorld{applyFirstPlan(t, world), world.Hosts["pve2"]}
+	w.Spec.Backups = &spec.Backups{Storage: "nas", Retention: "keep-last=1"}
+	w.apply(t)
+	w.addNoted(day, jobNotes)
+	w.addNoted(2*day, jobNotes)
+	deleted, _ := w.prune()
+	expect.Equal(t, "archives that are deleted", len(deleted), 1)
+
+	other := w.Hosts["pve1"]
+	other.Storages = other.Storages[:len(other.Storages)-1]
+	deleted, _ = w.prune()
+	expect.None(t, "deleted", deleted)
 }
 
 func TestPruningKeepsTheNewestArchiveOfALostVM(t *testing.T) {

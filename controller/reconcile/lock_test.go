@@ -28,7 +28,7 @@ func newLockedReconciler(t *testing.T, holder string, holderAlive bool) (*Reconc
 		t.Fatal(err)
 	}
 	t.Cleanup(lock.Unlock)
-	f := &fleet.Fleet{Store: st, Log: log, Now: time.Now}
+	f := &fleet.Fleet{Store: st, Log: log, Now: time.Now, Observer: &fleet.Observer{}, Tracker: &fleet.Tracker{}}
 	r := New(f, nil, engine.New(f, nil, nil), Hooks{ControllerAlive: func(context.Context, string) bool { return holderAlive }})
 	r.engine.Timing.Poll = time.Millisecond
 	return r, lock

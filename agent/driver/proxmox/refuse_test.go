@@ -289,6 +289,19 @@ func TestDestroyRefusesVMThatChangedSinceCheck(t *testing.T) {
 	}
 }
 
+func TestDestroyRefusesVMThatGotASnapshotSinceCheck(t *testing.T) {
+	h := newHost(t)
+	d := h.driver()
+	create(t, h, d)
+	addSnapshot := `printf '\n[late]\nsnaptime: 1\n' >> ` + h.path(h.configPath(201))
+	h.wrapProgram("qm", `if [ "$1" = set ]; then $REAL "$@" || exit $?; `+addSnapshot+`; exit 0; fi`)
+	listed := h.lossOf(201)
+	listed.Snapshots = []string{"late"} // so that only the claim can notice it
+
+	_, err := d.Destroy(t.Context(), &driverv1.DestroyRequest{Identity: drivertest.Identity(201), Named: true, Loss: listed, Deadline: halfMinute}, ignoreEvents)
+	wantRefused(t, err, "changed")
+}
+
 func TestCreateIsRefusedWithAllReasonsBeforeAnyChange(t *testing.T) {
 	h := newHost(t, func(cfg *node.Config) {
 		cfg.Storages = append(cfg.Storages,

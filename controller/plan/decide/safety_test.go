@@ -104,3 +104,11 @@ func TestOnlyAnEmergencyExitMayCostTheQuorumOrSkipADrain(t *testing.T) {
 		}
 	}
 }
+
+func TestHealGivesNoRestoredVMAnEmptyDisk(t *testing.T) {
+	g := &assess.Guest{Name: "web"}
+	for _, isHeal := range []bool{false, true} {
+		p := plannerForOneHost(assess.Desired{HealOnly: isHeal, Restored: []string{"web"}})
+		expect.Equal(t, "the loss is expected", isLossExpected(p, g, nil), !isHeal)
+	}
+}
