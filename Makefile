@@ -39,7 +39,7 @@ LOCAL_PATH         := bin/.local-path-provisioner-$(LOCAL_PATH_VERSION)
 .PHONY: all build dist dist-all dist-check publish install uninstall tools generate check-generated check-breaking releases \
 	web-assets screenshots lint lint-scripts test test-race test-long sweep test-deps fuzz e2e e2e-system ci \
 	release-check release-parts e2e-releases e2e-slow dist-check-all \
-	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling e2e-kubernetes-quick-start bench-kubernetes nightly vulncheck bench soak soak-random soak-life years demo demo-as-nobody scenarios clean
+	kubernetes-programs e2e-kubernetes e2e-kubernetes-rolling e2e-kubernetes-quick-start bench-kubernetes nightly vulncheck bench soak years demo demo-as-nobody scenarios clean
 
 all: generate lint test test-long
 
@@ -163,7 +163,7 @@ test-long: $(GOTESTSUM)
 # Test each disruptive command and each handler of the agent, with a fault injected at each step and call in turn.
 sweep: export SWEEP = all
 sweep: $(GOTESTSUM)
-	@$(call unit_tests,sweep,go list ./agent ./controller ./test/years,-count 1 -run '^TestSweep')
+	@$(call unit_tests,sweep,go list ./agent ./test/years,-count 1 -run '^TestSweep')
 
 test-deps:
 	test/deps.sh
@@ -277,18 +277,12 @@ FOR := 10m
 years:
 	go test -count 1 -timeout 0 ./test/years -v -run '^TestRandomHistories$$' -for $(FOR)
 
-soak: soak-random soak-life
-
 # Run the planner's property tests on many more random fleets, and check that the gossip raises no false alarm in an hour under CPU load.
-soak-random: build
+soak: build
 	go test -count 1 -timeout 60m ./controller/plan -run 'RandomFaultsLoseNoData|NeverViolateSafetyRules|NeverAddsAStep' -rapid.checks 300000
 	go test -count 1 -timeout 60m ./controller/plan -run 'FirstFixOfStatus' -rapid.checks 100000
 	go test -count 1 -timeout 60m ./controller/plan -run 'SpecChangesAreApplied|OneApplyDoes' -rapid.checks 50000
 	go test -tags grpcnotrace,soak -count 1 -timeout 90m -v -run '^TestSoak' ./test/... ./internal/link/gossip
-
-# 1,000 random events in 20 labs, with new seeds.
-soak-life: build
-	HOMELAB_LIFE=$$(seq -s, -f "$$(date +%s)%02g:50" 20) go test -tags grpcnotrace,e2e -count 1 -timeout 8h -v -run '^TestLifeOfRandomEventsLosesNothing$$' ./test/e2e
 
 demo:
 	@echo 'Building the programs...'

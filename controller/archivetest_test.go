@@ -20,10 +20,10 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-func (a sweptAgent) CountFiles(_ context.Context, req *agentv1.CountFilesRequest) (resp *agentv1.CountFilesResponse, _ error) {
+func (a cliAgent) CountFiles(_ context.Context, req *agentv1.CountFilesRequest) (resp *agentv1.CountFilesResponse, _ error) {
 	resp = &agentv1.CountFilesResponse{Backups: slices.Repeat([]*agentv1.BackupTotals{{}}, len(req.GetBackups()))}
 	a.f.withLock(func() {
-		if a.swept.files.listsHang {
+		if a.fleet.files.listsHang {
 			resp = &agentv1.CountFilesResponse{Pending: true}
 		}
 	})
@@ -31,7 +31,7 @@ func (a sweptAgent) CountFiles(_ context.Context, req *agentv1.CountFilesRequest
 }
 
 // changeArchives carries out the changes of a pruning.
-func (f *sweptFleet) changeArchives(pruning *homelabv1.ArchivePruning) (err error) {
+func (f *cliFleet) changeArchives(pruning *homelabv1.ArchivePruning) (err error) {
 	f.withLock(func() {
 		if err = f.files.notesFail; err != nil {
 			return
@@ -46,7 +46,7 @@ func (f *sweptFleet) changeArchives(pruning *homelabv1.ArchivePruning) (err erro
 	return err
 }
 
-func (f *sweptFleet) answerTest(req *agentv1.CopyFilesRequest) *agentv1.CopyFilesResponse {
+func (f *cliFleet) answerTest(req *agentv1.CopyFilesRequest) *agentv1.CopyFilesResponse {
 	resp := &agentv1.CopyFilesResponse{}
 	if req.GetTests() {
 		f.withLock(func() {
@@ -59,14 +59,14 @@ func (f *sweptFleet) answerTest(req *agentv1.CopyFilesRequest) *agentv1.CopyFile
 	return resp
 }
 
-func withTestedAndNewerBackup(f *sweptFleet) {
+func withTestedAndNewerBackup(f *cliFleet) {
 	withBackup(f)
 	f.mustRun("volumes test worker-1 --yes")
 	f.addBackup(&homelabv1.VolumeContent{Files: 4})
 }
 
 // mustExit runs a command, checks its exit code, and returns its output in one line.
-func (f *sweptFleet) mustExit(want int, line string) string {
+func (f *cliFleet) mustExit(want int, line string) string {
 	f.T.Helper()
 	code, out := f.hlctl(f.T.Context(), strings.Fields(line)...)
 	if code != want {
@@ -77,7 +77,7 @@ func (f *sweptFleet) mustExit(want int, line string) string {
 
 func isHeld(a *homelabv1.Archive) bool { return slices.ContainsFunc(a.GetWords(), backupjob.IsHold) }
 
-func (s *sweptFiles) held() (names []string) {
+func (s *fakeFiles) held() (names []string) {
 	for _, archive := range xslices.Filter(s.archives, isHeld) {
 		names = append(names, path.Base(archive.GetVolid()))
 	}
@@ -85,39 +85,39 @@ func (s *sweptFiles) held() (names []string) {
 }
 
 // mustHold lets the controller write its holds, and checks which archives have one.
-func (f *sweptFleet) mustHold(want string) {
+func (f *cliFleet) mustHold(want string) {
 	f.T.Helper()
 	f.c.reconcileOnce(f.T)
 	f.withLock(func() { expect.Equal(f.T, "held archives", strings.Join(f.files.held(), " "), want) })
 }
 
-func (f *sweptFleet) countTests() (n int) {
+func (f *cliFleet) countTests() (n int) {
 	f.withLock(func() { n = len(f.files.tests) })
 	return n
 }
 
-func newFleetWithBackup(t *testing.T) *sweptFleet {
+func newFleetWithBackup(t *testing.T) *cliFleet {
 	t.Helper()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	f := newCLIFleetFor(t, cliCommand{hosts: 1, quickStart: true})
 	withBackup(f)
 	f.mustRun("volumes")
 	return f
 }
 
-func (f *sweptFleet) applyBackups(keys string) string {
+func (f *cliFleet) applyBackups(keys string) string {
 	f.T.Helper()
-	f.Write("homelab.yaml", append(sweptCommand{hosts: 1, quickStart: true}.spec(), "\nbackups: {"+keys+"}\n"...))
+	f.Write("homelab.yaml", append(cliCommand{hosts: 1, quickStart: true}.spec(), "\nbackups: {"+keys+"}\n"...))
 	return f.mustExit(0, "apply -f homelab.yaml --yes")
 }
 
-func (f *sweptFleet) enableWeeklyTests() {
+func (f *cliFleet) enableWeeklyTests() {
 	f.T.Helper()
 	expect.Contains(f.T, f.applyBackups("test: weekly"), "backups.test")
 }
 
 // passNight makes a backup with that many files after a while, prunes all but three archives and the held ones, and lets the
 // controller do what is due.
-func (f *sweptFleet) passNight(after time.Duration, files int64) {
+func (f *cliFleet) passNight(after time.Duration, files int64) {
 	f.clock.advance(after - time.Hour)
 	f.addBackup(&homelabv1.VolumeContent{Files: files})
 	f.withLock(func() {
@@ -290,13 +290,13 @@ func TestRestoreOfFilesEndsATestFirst(t *testing.T) {
 
 func TestUnattendedTestGivesWay(t *testing.T) {
 	t.Parallel()
-	for reason, begin := range map[string]func(*sweptFleet){
-		"is in progress": func(f *sweptFleet) { f.mustExitBesideRuns(0, "guests restart server-1 --yes") },
-		"Proxmox has begun a backup": func(f *sweptFleet) {
+	for reason, begin := range map[string]func(*cliFleet){
+		"is in progress": func(f *cliFleet) { f.mustExitBesideRuns(0, "guests restart server-1 --yes") },
+		"Proxmox has begun a backup": func(f *cliFleet) {
 			f.withLock(func() { f.files.isBackingUp = true })
 			f.c.Fleet.Observer.Observe(f.T.Context(), []fleet.Target{{Name: "pve1"}})
 		},
-		"changes are paused": func(f *sweptFleet) { f.c.pauseNow(f.T, "not now") },
+		"changes are paused": func(f *cliFleet) { f.c.pauseNow(f.T, "not now") },
 	} {
 		t.Run(reason, func(t *testing.T) {
 			t.Parallel()
@@ -365,7 +365,7 @@ func TestRestoreSkipsABackupThatHasFailed(t *testing.T) {
 }
 
 // newFleetWithNightlyBackups has only backups.storage, and 200 files in its first night.
-func newFleetWithNightlyBackups(t *testing.T) *sweptFleet {
+func newFleetWithNightlyBackups(t *testing.T) *cliFleet {
 	t.Helper()
 	f := newFleetWithBackup(t)
 	f.applyBackups("storage: local")
@@ -373,7 +373,7 @@ func newFleetWithNightlyBackups(t *testing.T) *sweptFleet {
 	return f
 }
 
-func (f *sweptFleet) addWebhook() *webhook {
+func (f *cliFleet) addWebhook() *webhook {
 	hook := newWebhook(f.T)
 	must(f.c.client.AddNotifyUrl(f.T.Context(), &controllerv1.AddNotifyUrlRequest{Url: hook.url}))
 	return hook

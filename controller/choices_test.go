@@ -111,7 +111,7 @@ func TestPlanNamesOnlyAnEndpointThatTheUserProvides(t *testing.T) {
 
 func TestK3sVersionIsAssignedAgainOnlyAfterEverythingWasDestroyed(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	f := newCLIFleetFor(t, cliCommand{hosts: 1, quickStart: true})
 	assignsVersion := func() bool {
 		choices := must(f.c.client.Plan(t.Context(), &controllerv1.PlanRequest{})).GetPlan().GetChoices()
 		return slices.ContainsFunc(choices, func(c *homelabv1.Choice) bool { return c.GetSection() == "k3s" })

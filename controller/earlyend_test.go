@@ -11,19 +11,19 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// These points of the sweep each test one rule, so make test always runs them.
+// Each of these points tests one rule. test/years interrupts each command at each change.
 func TestEarlyEndLeavesNothingDown(t *testing.T) {
 	t.Parallel()
-	update := sweptCommand{hosts: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")}
-	reboot := sweptCommand{hosts: 1, line: "hosts reboot pve1"}
+	update := cliCommand{hosts: 2, line: "update", prepare: withKernels("k3s-1", "k3s-2")}
+	reboot := cliCommand{hosts: 1, line: "hosts reboot pve1"}
 	for name, tc := range map[string]struct {
-		command sweptCommand
-		fault   sweepFault
+		command cliCommand
+		fault   stepFault
 		step    string
 	}{
-		"a stopped guest starts":       {sweptCommand{hosts: 1, line: "guests restart k3s-1"}, personCancels, "stop/pve1/k3s-1"},
-		"a disabled k3s starts":        {sweptCommand{hosts: 3, line: "k3s rejoin k3s-2"}, callFails, "leave/pve1/k3s-2"},
-		"a removed server is named":    {sweptCommand{hosts: 3, line: "k3s rejoin k3s-2"}, personCancels, "leave/pve1/k3s-2"},
+		"a stopped guest starts":       {cliCommand{hosts: 1, line: "guests restart k3s-1"}, personCancels, "stop/pve1/k3s-1"},
+		"a disabled k3s starts":        {cliCommand{hosts: 3, line: "k3s rejoin k3s-2"}, callFails, "leave/pve1/k3s-2"},
+		"a removed server is named":    {cliCommand{hosts: 3, line: "k3s rejoin k3s-2"}, personCancels, "leave/pve1/k3s-2"},
 		"a reboot is called off":       {reboot, personCancels, "stop/pve1/k3s-1"},
 		"a reboot is awaited":          {reboot, personCancels, "reboot/pve1"},
 		"a pause calls a reboot off":   {reboot, pauseBegins, "stop/pve1/k3s-1"},
@@ -31,14 +31,13 @@ func TestEarlyEndLeavesNothingDown(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := runWithFault(t, tc.command, tc.fault, tc.step)
-			r.check(&sweptRun{sweptFleet: &sweptFleet{lostQuorum: tc.command.hosts < 3}})
+			runWithFault(t, tc.command, tc.fault, tc.step).check()
 		})
 	}
 }
 
 // failAlways makes each step of an action fail with the result of fail.
-func (f *sweptFleet) failAlways(a homelabv1.Action, fail func() error) {
+func (f *cliFleet) failAlways(a homelabv1.Action, fail func() error) {
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if s.GetAction() == a {
 			return fail()
@@ -50,17 +49,17 @@ func (f *sweptFleet) failAlways(a homelabv1.Action, fail func() error) {
 func TestEarlyEndStartsServerOnlyIfStillEtcdMember(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		fault  func(*sweptFleet)
+		fault  func(*cliFleet)
 		err    error
 		starts bool
 	}{
 		"no removal was tried":     {stopThirdServer, errdefs.Unknownf("etcd does not list its members"), true},
 		"the removal is uncertain": {stopThirdServer, errors.New("the call broke off"), false},
-		"the removal has happened": {func(f *sweptFleet) { delete(f.Members, "k3s-2") }, errors.New("the call broke off"), false},
+		"the removal has happened": {func(f *cliFleet) { delete(f.Members, "k3s-2") }, errors.New("the call broke off"), false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newSweptFleet(t, 3)
+			f := newCLIFleet(t, 3)
 			f.c.engine.Timing.ResponseTimeout = 0
 			f.failAlways(homelabv1.Action_ACTION_LEAVE, func() error {
 				f.withLock(func() { tc.fault(f) })
@@ -76,11 +75,11 @@ func TestEarlyEndStartsServerOnlyIfStillEtcdMember(t *testing.T) {
 	}
 }
 
-func stopThirdServer(f *sweptFleet) { f.powerOff(f.agents["pve3"].vms[203]) }
+func stopThirdServer(f *cliFleet) { f.powerOff(f.agents["pve3"].vms[203]) }
 
 func TestFailedStartIsAFaultUntilAPersonWantsTheGuestOff(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 1)
+	f := newCLIFleet(t, 1)
 	f.failAlways(homelabv1.Action_ACTION_START, func() error { return errors.New("cannot allocate memory") })
 	f.hlctl(t.Context(), "guests", "restart", "k3s-1", "--yes")
 
@@ -94,7 +93,7 @@ func TestFailedStartIsAFaultUntilAPersonWantsTheGuestOff(t *testing.T) {
 
 func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	f.withLock(f.agents["pve3"].switchOff)
 	f.withLock(func() { f.Members["k3s-3"].Healthy = timedOut(noFact()) })
 
@@ -107,8 +106,8 @@ func TestServerOfAHostThatIsOffIsRemovedWithoutAWait(t *testing.T) {
 
 func TestStallChangesNoOutcome(t *testing.T) {
 	t.Parallel()
-	command := sweptCommand{hosts: 3, line: "update --hosts", prepare: withKernels("k3s-1", "pve2")}
-	for fault, step := range map[sweepFault]string{
+	command := cliCommand{hosts: 3, line: "update --hosts", prepare: withKernels("k3s-1", "pve2")}
+	for fault, step := range map[stepFault]string{
 		replyIsLost: "stop/pve1/k3s-1", guestStalls: "join/pve1/k3s-1", peerStallsAfter: "drain/pve1/k3s-2", agentStallsAfter: "download/pve1/k3s-1",
 	} {
 		t.Run(string(fault), func(t *testing.T) {

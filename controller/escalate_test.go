@@ -152,7 +152,7 @@ func TestRepairThatNeverReachedTheVMIsNotEscalated(t *testing.T) {
 
 func TestRepairPrintsEachEscalation(t *testing.T) {
 	t.Parallel()
-	f := &sweptFleet{fakeFleet: newFleet(t, hostNames(3)...)}
+	f := &cliFleet{fakeFleet: newFleet(t, hostNames(3)...)}
 	f.c = newAppliedCluster(t, f.fakeFleet)
 	f.writeHlctlConfig()
 	f.Write("homelab.yaml", specWithRepairPolicy())
@@ -165,7 +165,7 @@ func TestRepairPrintsEachEscalation(t *testing.T) {
 
 func TestRepairOfDeadK3sRecreatesLast(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	f.Write("homelab.yaml", bytes.Replace(specWithRepairPolicy(), []byte("boot: 1ms"), []byte("boot: 1ms, join: 1ms"), 1))
 	f.withLock(func() { f.halted[f.agents["pve2"].vms[202]] = true })
 	f.settle()

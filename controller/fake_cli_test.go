@@ -24,14 +24,14 @@ import (
 )
 
 const (
-	// A stall lasts for sweepStall on the fleet's clock. Each call that it holds up takes sweepTimeout of that.
-	sweepStall   = 30 * time.Second
-	sweepTimeout = 3 * time.Second
+	// A stall lasts for stallTime on the fleet's clock. Each call that it holds up takes stalledCallTime of that.
+	stallTime       = 30 * time.Second
+	stalledCallTime = 3 * time.Second
 )
 
-// sweptFleet adds to a fakeFleet what an interrupted command meets: guests boot by themselves, k3s can be disabled, etcd can
+// cliFleet adds to a fakeFleet what an interrupted command meets: guests boot by themselves, k3s can be disabled, etcd can
 // lose its quorum, and hosts and guests can stall. The real hlctl drives it.
-type sweptFleet struct {
+type cliFleet struct {
 	*fakeFleet
 	link       *link
 	c          *testController
@@ -46,20 +46,20 @@ type sweptFleet struct {
 	stalled         string                         // a host agent or a guest
 	stallLeft       time.Duration
 	lostQuorum      bool
-	files           sweptFiles
-	move            *sweptMoves // nil unless the hosts are standalone
+	files           fakeFiles
+	move            *fakeMoves // nil unless the hosts are standalone
 }
 
-// newSweptFleet returns hosts with one running guest each.
-func newSweptFleet(t *testing.T, hosts int) *sweptFleet {
+// newCLIFleet returns hosts with one running guest each.
+func newCLIFleet(t *testing.T, hosts int) *cliFleet {
 	t.Helper()
-	return newSweptFleetFor(t, sweptCommand{hosts: hosts})
+	return newCLIFleetFor(t, cliCommand{hosts: hosts})
 }
 
-// newSweptFleetFor returns the running guests for a command.
-func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
+// newCLIFleetFor returns the running guests for a command.
+func newCLIFleetFor(t *testing.T, command cliCommand) *cliFleet {
 	t.Helper()
-	f := &sweptFleet{
+	f := &cliFleet{
 		fakeFleet: newFleet(t), halted: map[*fakeVM]bool{}, servers: map[*fakeVM]bool{},
 		layouts: map[*fakeVM]homelabv1.K3SLayout{}, results: map[string]*agentv1.StepResult{},
 	}
@@ -70,13 +70,13 @@ func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
 		f.sourceDigest = strings.Repeat("b", 64)
 	}
 	f.prepared = make(chan string, 1000)
-	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return sweptAgent{a, f} }
+	f.wrap = func(a *fakeAgent) agentv1.AgentServiceServer { return cliAgent{a, f} }
 	f.whileWaiting = func() { f.stall("") } // minutes pass
 	f.addHosts(hostNames(command.hosts))
 
 	f.tune = func(c *Controller) {
 		c.engine.Timing.Poll = time.Millisecond
-		c.engine.Timing.ResponseTimeout = sweepStall + 10*time.Second
+		c.engine.Timing.ResponseTimeout = stallTime + 10*time.Second
 		c.engine.Timing.PodMinWait = 0
 		c.engine.Timing.EvidenceSlack = time.Minute
 		c.planner.MakePlan = f.planAndWait
@@ -92,21 +92,21 @@ func newSweptFleetFor(t *testing.T, command sweptCommand) *sweptFleet {
 	return f
 }
 
-func (f *sweptFleet) writeHlctlConfig() {
+func (f *cliFleet) writeHlctlConfig() {
 	f.link = startLink(f.T, f.c.address)
 	f.Write("hlctl.yaml", fmt.Appendf(nil, "current: lab\ncontexts:\n  lab: {controllers: [%q], ca: %q, cert: %q, key: %q}\n",
 		f.link.address(), f.Path("ca.pem"), f.Path("admin-1.pem"), f.Path("admin-1.key")))
 }
 
 // hlctl runs a command until the controller is idle, and returns its exit code and its output. The end of ctx is Ctrl-C.
-func (f *sweptFleet) hlctl(ctx context.Context, args ...string) (int, string) {
+func (f *cliFleet) hlctl(ctx context.Context, args ...string) (int, string) {
 	code, out := f.hlctlBesideRuns(ctx, args...)
 	f.c.reconciler.Wait()
 	return code, out
 }
 
 // hlctlBesideRuns is hlctl while other runs go on.
-func (f *sweptFleet) hlctlBesideRuns(ctx context.Context, args ...string) (int, string) {
+func (f *cliFleet) hlctlBesideRuns(ctx context.Context, args ...string) (int, string) {
 	args = append([]string{"--config", f.Path("hlctl.yaml")}, args...)
 	if i := slices.Index(args, "homelab.yaml"); i >= 0 {
 		args[i] = f.Path("homelab.yaml")
@@ -118,7 +118,7 @@ func (f *sweptFleet) hlctlBesideRuns(ctx context.Context, args ...string) (int, 
 	return code, "$ hlctl " + strings.Join(args[2:], " ") + "\n" + string(must(os.ReadFile(out.Name())))
 }
 
-func (f *sweptFleet) mustRun(line string) {
+func (f *cliFleet) mustRun(line string) {
 	f.T.Helper()
 	if code, out := f.hlctl(f.T.Context(), strings.Fields(line)...); code != 0 {
 		f.T.Fatalf("exit code = %d, want 0\n%s", code, out)
@@ -126,23 +126,23 @@ func (f *sweptFleet) mustRun(line string) {
 }
 
 // stall makes a host agent or a guest stall. The empty name ends that.
-func (f *sweptFleet) stall(name string) {
+func (f *cliFleet) stall(name string) {
 	f.withLock(func() {
 		f.stalled = name
-		f.stallLeft = sweepStall
+		f.stallLeft = stallTime
 	})
 }
 
 // timesOut reports whether a call that needs these hosts or guests times out.
-func (f *sweptFleet) timesOut(names ...string) bool {
+func (f *cliFleet) timesOut(names ...string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.stalled == "" || !slices.Contains(names, f.stalled) {
 		return false
 	}
 
-	f.clock.advance(sweepTimeout)
-	f.stallLeft -= sweepTimeout
+	f.clock.advance(stalledCallTime)
+	f.stallLeft -= stalledCallTime
 	if f.stallLeft <= 0 {
 		f.stalled = ""
 	}
@@ -150,7 +150,7 @@ func (f *sweptFleet) timesOut(names ...string) bool {
 }
 
 // eachVM calls do with the fleet's mutex held, in the order of hosts and VMIDs.
-func (f *sweptFleet) eachVM(do func(*fakeVM)) {
+func (f *cliFleet) eachVM(do func(*fakeVM)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, host := range slices.Sorted(maps.Keys(f.agents)) {
@@ -161,7 +161,7 @@ func (f *sweptFleet) eachVM(do func(*fakeVM)) {
 }
 
 // settle lets the guests and the cluster react to a step.
-func (f *sweptFleet) settle() {
+func (f *cliFleet) settle() {
 	f.eachVM(func(vm *fakeVM) {
 		vm.booted = vm.power == homelabv1.Power_POWER_RUNNING
 		works := vm.booted && !f.halted[vm]
@@ -177,7 +177,7 @@ func (f *sweptFleet) settle() {
 }
 
 // hasQuorum reports whether etcd works without a guest. The fleet's mutex is held.
-func (f *sweptFleet) hasQuorum(without string) bool {
+func (f *cliFleet) hasQuorum(without string) bool {
 	healthy := 0
 	for name, member := range f.Members {
 		if fact.IsYes(member.GetHealthy()) && name != without {
@@ -187,9 +187,9 @@ func (f *sweptFleet) hasQuorum(without string) bool {
 	return healthy >= k3s.Quorum(len(f.Members))
 }
 
-type sweptAgent struct {
+type cliAgent struct {
 	*fakeAgent
-	swept *sweptFleet
+	fleet *cliFleet
 }
 
 func timedOut(f *homelabv1.Fact) *homelabv1.Fact {
@@ -197,26 +197,26 @@ func timedOut(f *homelabv1.Fact) *homelabv1.Fact {
 	return f
 }
 
-func (a sweptAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
-	if a.swept.timesOut(a.Name) {
+func (a cliAgent) Observe(ctx context.Context, req *agentv1.ObserveRequest) (*agentv1.ObserveResponse, error) {
+	if a.fleet.timesOut(a.Name) {
 		return nil, errNoAnswer
 	}
 
 	resp, err := a.fakeAgent.Observe(ctx, req)
 	for i, probe := range resp.GetObservation().GetLooks() {
-		stalls := a.swept.timesOut(probe.GetIdentity().GetGuest())
+		stalls := a.fleet.timesOut(probe.GetIdentity().GetGuest())
 		a.f.withLock(func() {
 			if vm := a.vms[probe.GetIdentity().GetVmid()]; stalls {
 				resp.Observation.Looks[i] = a.f.probeGuest(&fakeVM{id: probe.GetIdentity(), hung: true}, false)
 			} else if vm != nil && vm.k3s != "" {
-				a.swept.correctProbe(vm, probe.GetK3S())
+				a.fleet.correctProbe(vm, probe.GetK3S())
 			}
 		})
 	}
-	if err == nil && a.swept.quickStart {
+	if err == nil && a.fleet.quickStart {
 		addQuickStartFacts(resp.GetObservation())
 		a.f.withLock(func() {
-			a.swept.files.addFacts(resp.GetObservation())
+			a.fleet.files.addFacts(resp.GetObservation())
 			a.addMoveFacts(resp.GetObservation())
 		})
 	}
@@ -239,16 +239,16 @@ func addQuickStartFacts(o *homelabv1.Observation) {
 	}
 }
 
-func (sweptAgent) ProbeAddresses(context.Context, *agentv1.ProbeAddressesRequest) (*agentv1.ProbeAddressesResponse, error) {
+func (cliAgent) ProbeAddresses(context.Context, *agentv1.ProbeAddressesRequest) (*agentv1.ProbeAddressesResponse, error) {
 	return &agentv1.ProbeAddressesResponse{}, nil
 }
 
-func (sweptAgent) ResolveChannel(context.Context, *agentv1.ResolveChannelRequest) (*agentv1.ResolveChannelResponse, error) {
+func (cliAgent) ResolveChannel(context.Context, *agentv1.ResolveChannelRequest) (*agentv1.ResolveChannelResponse, error) {
 	return &agentv1.ResolveChannelResponse{Version: "v1.35.0+k3s1"}, nil
 }
 
 // correctProbe adds what fakeFleet does not know about a guest's k3s. The fleet's mutex is held.
-func (f *sweptFleet) correctProbe(vm *fakeVM, k *homelabv1.K3SLook) {
+func (f *cliFleet) correctProbe(vm *fakeVM, k *homelabv1.K3SLook) {
 	k.Version = f.Nodes[vm.k3s].GetVersion()
 	k.ServerData = boolFact(f.servers[vm])
 	if layout, adopted := f.layouts[vm]; adopted {
@@ -270,33 +270,33 @@ func (f *sweptFleet) correctProbe(vm *fakeVM, k *homelabv1.K3SLook) {
 	}
 }
 
-func (a sweptAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
-	if a.swept.timesOut(a.Name) {
+func (a cliAgent) Inspect(ctx context.Context, req *agentv1.InspectRequest) (*agentv1.InspectResponse, error) {
+	if a.fleet.timesOut(a.Name) {
 		return nil, errNoAnswer
 	}
 
 	resp, err := a.fakeAgent.Inspect(ctx, req)
 	for guest := range resp.GetGuests() {
-		if a.swept.timesOut(guest) {
+		if a.fleet.timesOut(guest) {
 			resp.Guests[guest] = &homelabv1.Packages{Known: timedOut(fact.Unknown("no response"))}
 		}
 	}
 	return resp, err
 }
 
-func (a sweptAgent) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
-	if a.swept.timesOut(a.Name, req.GetWant().GetIdentity().GetGuest()) {
+func (a cliAgent) Credentials(ctx context.Context, req *agentv1.CredentialsRequest) (*agentv1.CredentialsResponse, error) {
+	if a.fleet.timesOut(a.Name, req.GetWant().GetIdentity().GetGuest()) {
 		return nil, errHostOff
 	}
 	return a.fakeAgent.Credentials(ctx, req)
 }
 
-func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
+func (a cliAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_RunServer) error {
 	if req.GetStep().GetAction() == homelabv1.Action_ACTION_ADMIT {
 		return a.fakeAgent.Run(req, stream)
 	}
 	if req.GetStep().GetAction() == homelabv1.Action_ACTION_PRUNE_ARCHIVES {
-		if err := a.swept.changeArchives(req.GetStep().GetPruning()); err != nil {
+		if err := a.fleet.changeArchives(req.GetStep().GetPruning()); err != nil {
 			return err
 		}
 		return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: &agentv1.StepResult{}}})
@@ -306,19 +306,19 @@ func (a sweptAgent) Run(req *agentv1.RunRequest, stream agentv1.AgentService_Run
 	do := func() (err error) {
 		if err = a.checkReachable(req); err == nil {
 			a.f.withLock(func() { result, err = a.executeOnce(req) })
-			a.swept.settle()
+			a.fleet.settle()
 		}
 		return err
 	}
 
-	if err := a.swept.runAround(req.GetStep(), do); err != nil {
+	if err := a.fleet.runAround(req.GetStep(), do); err != nil {
 		return err
 	}
 	return stream.Send(&agentv1.RunResponse{Part: &agentv1.RunResponse_Result{Result: result}})
 }
 
 // runAround carries a step out by calling do, with the fault of the run if it has one.
-func (f *sweptFleet) runAround(s *homelabv1.Step, do func() error) error {
+func (f *cliFleet) runAround(s *homelabv1.Step, do func() error) error {
 	if around := f.around.Load(); around != nil {
 		return (*around)(s, do)
 	}
@@ -326,8 +326,8 @@ func (f *sweptFleet) runAround(s *homelabv1.Step, do func() error) error {
 }
 
 // checkReachable returns the error of a step that needs something which stalls.
-func (a sweptAgent) checkReachable(req *agentv1.RunRequest) error {
-	f := a.swept
+func (a cliAgent) checkReachable(req *agentv1.RunRequest) error {
+	f := a.fleet
 	needs := []string{cmp.Or(req.GetThrough(), req.GetWant()).GetIdentity().GetGuest()}
 	f.withLock(func() {
 		if req.GetThrough() != nil && f.Members[f.stalled] != nil && !f.hasQuorum(f.stalled) {
@@ -345,8 +345,8 @@ func (a sweptAgent) checkReachable(req *agentv1.RunRequest) error {
 }
 
 // executeOnce does a step, unless an earlier attempt has. The fleet's mutex is held.
-func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepResult, err error) {
-	f := a.swept
+func (a cliAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepResult, err error) {
+	f := a.fleet
 	s := req.GetStep()
 	key := fmt.Sprint(req.GetFence().GetRun(), s.GetId())
 	if earlier := f.results[key]; earlier != nil && req.GetRepeats() {
@@ -405,7 +405,7 @@ func (a sweptAgent) executeOnce(req *agentv1.RunRequest) (result *agentv1.StepRe
 }
 
 // setOnlyServerCordon does what the drain of the only worker does to the server, or undoes it. The fleet's mutex is held.
-func (f *sweptFleet) setOnlyServerCordon(cordoned bool) {
+func (f *cliFleet) setOnlyServerCordon(cordoned bool) {
 	server := f.Nodes["server-1"]
 	server.Cordoned = cordoned
 	server.OwnCordon = cordoned

@@ -7,24 +7,18 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
-	controllerv1 "github.com/homeiac/homelab/gen/homelab/controller/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/action"
-	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/k3s"
-	"github.com/homeiac/homelab/test/expect"
 )
 
-// sweptFiles is what restores of files change in worker-1. The fleet's mutex guards it.
-type sweptFiles struct {
+// fakeFiles is what restores of files change in worker-1. The fleet's mutex guards it.
+type fakeFiles struct {
 	archives []*homelabv1.Archive
 	backups  int // how many were ever made
 	job      *homelabv1.BackupJob
@@ -48,7 +42,7 @@ type sweptFiles struct {
 }
 
 // withBackup gives worker-1 a backup.
-func withBackup(f *sweptFleet) {
+func withBackup(f *cliFleet) {
 	created := timestamppb.New(f.clock.now())
 	f.withLock(func() { f.files.created = created })
 	f.mustRun("volumes")
@@ -56,7 +50,7 @@ func withBackup(f *sweptFleet) {
 }
 
 // addBackup lets an hour pass, and backs up worker-1.
-func (f *sweptFleet) addBackup(content *homelabv1.VolumeContent) {
+func (f *cliFleet) addBackup(content *homelabv1.VolumeContent) {
 	f.clock.advance(time.Hour)
 
 	at := timestamppb.New(f.clock.now())
@@ -72,15 +66,15 @@ func (f *sweptFleet) addBackup(content *homelabv1.VolumeContent) {
 	})
 }
 
-func withBackupStorage(f *sweptFleet) {
+func withBackupStorage(f *cliFleet) {
 	withBackup(f)
 	f.mustRun("volumes")
-	f.Write("homelab.yaml", append(sweptCommand{hosts: 1, quickStart: true}.spec(), "\nheal: auto\nbackups: {storage: local, test: off}\n"...))
+	f.Write("homelab.yaml", append(cliCommand{hosts: 1, quickStart: true}.spec(), "\nheal: auto\nbackups: {storage: local, test: off}\n"...))
 	f.mustRun("apply -f homelab.yaml --yes")
 }
 
 // withLostWorker destroys the VM of worker-1, which has a backup.
-func withLostWorker(f *sweptFleet) {
+func withLostWorker(f *cliFleet) {
 	withBackupStorage(f)
 	f.eachVM(func(vm *fakeVM) {
 		if vm.name == "worker-1" {
@@ -92,12 +86,7 @@ func withLostWorker(f *sweptFleet) {
 	})
 }
 
-func withRestoredClaim(f *sweptFleet) {
-	withBackup(f)
-	f.mustRun("volumes restore apps/photos --yes")
-}
-
-func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
+func (s *fakeFiles) addFacts(o *homelabv1.Observation) {
 	if s.created == nil {
 		return
 	}
@@ -119,7 +108,8 @@ func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
 			nodes.LocalVolumes = append(nodes.LocalVolumes, log)
 		}
 		if probe.GetIdentity().GetGuest() == "worker-1" {
-			probe.VolumeFolders = &homelabv1.VolumeFolders{WithFiles: []string{folder}, Disks: map[string]*homelabv1.FolderDisk{folder: {Slot: "scsi1", Created: s.created}}}
+			disks := map[string]*homelabv1.FolderDisk{folder: {Slot: "scsi1", Created: s.created}}
+			probe.VolumeFolders = &homelabv1.VolumeFolders{WithFiles: []string{folder}, Disks: disks}
 			if s.hasDatabase {
 				probe.VolumeFolders.WithFiles = append(probe.VolumeFolders.WithFiles, logFolder)
 				probe.VolumeFolders.Disks[logFolder] = probe.VolumeFolders.Disks[folder]
@@ -131,7 +121,7 @@ func (s *sweptFiles) addFacts(o *homelabv1.Observation) {
 	}
 }
 
-func (s *sweptFiles) swap(files *homelabv1.FileRestore) error {
+func (s *fakeFiles) swap(files *homelabv1.FileRestore) error {
 	for _, t := range files.GetTargets() {
 		entry := path.Join(t.GetMount(), ".hl-restore", t.GetEntry())
 		earlier := slices.IndexFunc(s.setAside, func(aside *homelabv1.SetAsideFiles) bool { return aside.GetEntry() == entry })
@@ -144,20 +134,22 @@ func (s *sweptFiles) swap(files *homelabv1.FileRestore) error {
 			return errors.New("there is no copy of " + t.GetName())
 		default:
 			s.copies = slices.Delete(s.copies, copied, copied+1)
-			s.setAside = append(s.setAside, &homelabv1.SetAsideFiles{Entry: entry, Target: path.Join(t.GetVolume(), t.GetPath()), Files: entry + "/replaced", InUse: t.GetClaim() != ""})
+			s.setAside = append(s.setAside, &homelabv1.SetAsideFiles{
+				Entry: entry, Target: path.Join(t.GetVolume(), t.GetPath()), Files: entry + "/replaced", InUse: t.GetClaim() != "",
+			})
 		}
 	}
 	return nil
 }
 
-func (s *sweptFiles) replacePods() {
+func (s *fakeFiles) replacePods() {
 	s.restarts++
 	for _, aside := range s.setAside {
 		aside.InUse = false
 	}
 }
 
-func (s *sweptFiles) describe() string {
+func (s *fakeFiles) describe() string {
 	text := fmt.Sprint("copies ", len(s.copies), ", restarts ", s.restarts, ", backed up ", s.manual > 0)
 	for _, aside := range s.setAside {
 		text += fmt.Sprint(", ", aside.GetTarget(), " undone ", aside.GetUndone(), " in use ", aside.GetInUse())
@@ -165,56 +157,56 @@ func (s *sweptFiles) describe() string {
 	return text
 }
 
-func (a sweptAgent) ListArchives(context.Context, *agentv1.ListArchivesRequest) (*agentv1.ListArchivesResponse, error) {
+func (a cliAgent) ListArchives(context.Context, *agentv1.ListArchivesRequest) (*agentv1.ListArchivesResponse, error) {
 	resp := &agentv1.ListArchivesResponse{}
 	a.f.withLock(func() {
-		for _, archive := range a.swept.files.archives {
+		for _, archive := range a.fleet.files.archives {
 			resp.Archives = append(resp.Archives, proto.CloneOf(archive))
 		}
 	})
 	return resp, nil
 }
 
-func (a sweptAgent) CheckRestore(_ context.Context, req *agentv1.CheckRestoreRequest) (*agentv1.CheckRestoreResponse, error) {
-	if check := a.swept.files.check; check != nil {
+func (a cliAgent) CheckRestore(_ context.Context, req *agentv1.CheckRestoreRequest) (*agentv1.CheckRestoreResponse, error) {
+	if check := a.fleet.files.check; check != nil {
 		return &agentv1.CheckRestoreResponse{}, check()
 	}
 
 	resp := &agentv1.CheckRestoreResponse{}
-	if a.swept.files.hasDatabase && req.GetPods() {
+	if a.fleet.files.hasDatabase && req.GetPods() {
 		resp.Members = []*homelabv1.ClaimUser{{Pod: "apps/db", Claims: []string{"apps/photos", "apps/wal"}}}
 	}
 	return resp, a.checkReachable(&agentv1.RunRequest{Want: req.GetWant()})
 }
 
 // CompareFolder finds that only the folder 2026 exists, and that the newest backup has a file which it lacks. Another file has changed.
-func (a sweptAgent) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequest) (*agentv1.CompareFolderResponse, error) {
+func (a cliAgent) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequest) (*agentv1.CompareFolderResponse, error) {
 	found := &homelabv1.FolderComparison{IsFolder: req.GetTarget().GetPath() == "2026"}
 	for range req.GetSaved() {
 		found.Backups = append(found.Backups, &homelabv1.ComparedBackup{Listed: true, ChangedFiles: 1})
 	}
 
 	a.f.withLock(func() {
-		if files := &a.swept.files; files.hasDatabase && len(files.copies) > 0 && strings.HasSuffix(req.GetTarget().GetVolume(), files.copies[0].GetEntry()+"/copy") {
+		if files := &a.fleet.files; files.hasDatabase && len(files.copies) > 0 && strings.HasSuffix(req.GetTarget().GetVolume(), files.copies[0].GetEntry()+"/copy") {
 			found.Databases = []*homelabv1.FoundDatabase{{OfServer: true}}
 		}
-		if found.GetIsFolder() && len(a.swept.files.setAside) == 0 {
+		if found.GetIsFolder() && len(a.fleet.files.setAside) == 0 {
 			found.Missing = []*homelabv1.MissingFiles{{Backups: []int32{0}, Files: 1, Examples: []string{"a.jpg"}}}
 		}
 	})
 	return &agentv1.CompareFolderResponse{Comparison: found}, nil
 }
 
-func (a sweptAgent) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
+func (a cliAgent) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
 	guest := req.GetWant().GetIdentity().GetGuest()
 	s := &homelabv1.Step{Id: "copy/" + guest, Action: homelabv1.Action_ACTION_COPY_FILES, Host: a.Name, Guest: guest}
 	ended := make(chan struct{})
 	defer close(ended)
-	a.f.withLock(func() { a.swept.files.copyEnded = ended })
+	a.f.withLock(func() { a.fleet.files.copyEnded = ended })
 
-	err := a.swept.runAround(s, func() error {
+	err := a.fleet.runAround(s, func() error {
 		if !req.GetTests() {
-			a.f.withLock(func() { a.swept.files.copies = append(a.swept.files.copies, req.GetFiles().GetTargets()...) })
+			a.f.withLock(func() { a.fleet.files.copies = append(a.fleet.files.copies, req.GetFiles().GetTargets()...) })
 		}
 		return nil
 	})
@@ -222,111 +214,36 @@ func (a sweptAgent) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.Agen
 		return err
 	}
 
-	if event := a.swept.files.whileUnpacking; event != nil {
+	if event := a.fleet.files.whileUnpacking; event != nil {
 		event()
 		<-stream.Context().Done()
 	}
-	if err := stream.Send(a.swept.answerTest(req)); err != nil {
+	if err := stream.Send(a.fleet.answerTest(req)); err != nil {
 		return err
 	}
 	<-stream.Context().Done()
 	return nil
 }
 
-func (a sweptAgent) BackUpGuest(req *agentv1.BackUpGuestRequest, _ agentv1.AgentService_BackUpGuestServer) error {
+func (a cliAgent) BackUpGuest(req *agentv1.BackUpGuestRequest, _ agentv1.AgentService_BackUpGuestServer) error {
 	guest := req.GetIdentity().GetGuest()
 	s := &homelabv1.Step{Id: "back_up/" + guest, Action: homelabv1.Action_ACTION_BACK_UP, Host: a.Name, Guest: guest}
-	return a.swept.runAround(s, func() error {
+	return a.fleet.runAround(s, func() error {
 		a.f.withLock(func() {
-			a.swept.files.manual++
+			a.fleet.files.manual++
 			a.saveForMove(req)
 		})
 		return nil
 	})
 }
 
-func (a sweptAgent) EndCopy(context.Context, *agentv1.EndCopyRequest) (*agentv1.EndCopyResponse, error) {
+func (a cliAgent) EndCopy(context.Context, *agentv1.EndCopyRequest) (*agentv1.EndCopyResponse, error) {
 	var ended chan struct{}
-	a.f.withLock(func() { ended = a.swept.files.copyEnded })
+	a.f.withLock(func() { ended = a.fleet.files.copyEnded })
 	if ended != nil {
 		<-ended
 	}
 
-	a.f.withLock(func() { a.swept.files.copies = nil })
+	a.f.withLock(func() { a.fleet.files.copies = nil })
 	return &agentv1.EndCopyResponse{}, nil
-}
-
-// mayEndFileRestore reports whether the fault explains the exit code. A step that gives way lasts only as long as its call. A restore without
-// pods does not wait for the API, and reports that the API is silent.
-func (r *sweptRun) mayEndFileRestore(clean *sweptRun) bool {
-	if !action.Of(r.faultStep.GetAction()).GivesWay {
-		return false
-	}
-	return r.fault == replyIsLost || (r.state == clean.state && strings.Contains(r.output, "The k3s API does not respond"))
-}
-
-// finishFileRestore checks that a failed restore has left no copy, and that the same command then reaches the undisturbed result.
-func (r *sweptRun) finishFileRestore(clean *sweptRun) {
-	if !strings.HasPrefix(r.command.line, "volumes ") || r.state == clean.state {
-		return
-	}
-	if !strings.Contains(r.state, "copies 0") {
-		r.errorf("a copy is left")
-	}
-
-	if r.fault == pauseBegins {
-		r.c.resumeNow(r.T, "")
-		r.fault = noFault
-	}
-	r.typeCommand(strings.Fields(r.command.line))
-	if r.describe() != clean.state {
-		r.errorf("the same command has not finished the restore; want\n%s", clean.state)
-	}
-}
-
-func TestRestoreNeverRunsWithoutItsCopies(t *testing.T) {
-	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
-	withBackup(f)
-	var checks atomic.Int32
-	f.files.check = func() error {
-		if checks.Add(1) == 2 { // in the plan that precedes the copies
-			return errdefs.Unknownf("the guest is slow")
-		}
-		return nil
-	}
-
-	_, output := f.hlctl(t.Context(), "volumes", "restore", "apps/photos/a.jpg", "--yes")
-
-	expect.Absent(t, output, "were not copied")
-	expect.Contains(t, output, "the guest is slow")
-}
-
-func TestFolderThatLacksNothingButHasChangedIsNoSuccess(t *testing.T) {
-	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
-	withBackup(f)
-	f.mustRun("volumes restore apps/photos/2026 --yes")
-
-	expect.Contains(t, f.mustExit(1, "volumes restore apps/photos/2026 --yes"), "hlctl volumes restore apps/photos/2026 --from 1.vma")
-}
-
-// The claim was wiped, and its backup has no list.
-func TestDatabaseThatOnlyTheCopyShowsDoesNotGoBackWithoutItsLog(t *testing.T) {
-	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
-	f.files.hasDatabase = true
-	withBackup(f)
-
-	expect.Contains(t, f.mustExit(3, "volumes restore apps/photos --yes"), "files copied", "must not go back without apps/wal")
-	f.withLock(func() { expect.Equal(t, "restores", len(f.files.setAside), 0) })
-}
-
-func TestViewerGetsNoPlanThatReadsFiles(t *testing.T) {
-	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
-	op := &controllerv1.Operation{Kind: controllerv1.OperationKind_OPERATION_KIND_RESTORE_FILES, Files: &controllerv1.FilesRequest{Targets: []string{"apps/photos/a.jpg"}}}
-
-	_, err := f.c.viewer.Plan(t.Context(), &controllerv1.PlanRequest{Operation: op})
-	expect.Equal(t, "error", errdefs.KindOf(err), errdefs.ErrDenied)
 }

@@ -5,9 +5,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"testing"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -17,14 +14,13 @@ import (
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/pve/parse"
-	"github.com/homeiac/homelab/test/expect"
 )
 
-// sweptMove takes the only server and a worker from pve1 to pve2.
-var sweptMove = sweptCommand{hosts: 2, quickStart: true, line: "apply -f homelab.yaml --verbose", prepare: withGuestsToMove}
+// moveCommand takes the only server and a worker from pve1 to pve2.
+var moveCommand = cliCommand{hosts: 2, quickStart: true, line: "apply -f homelab.yaml --verbose", prepare: withGuestsToMove}
 
-// sweptMoves is what standalone hosts with a common NAS have. The fleet's mutex guards it.
-type sweptMoves struct {
+// fakeMoves is what standalone hosts with a common NAS have. The fleet's mutex guards it.
+type fakeMoves struct {
 	jobs    map[string]*homelabv1.BackupJob // by host
 	saved   map[string]fakeVM               // by archive
 	starts  map[*fakeVM]int
@@ -34,8 +30,8 @@ type sweptMoves struct {
 	change  func(*homelabv1.Observation) // may be nil
 }
 
-func withGuestsToMove(f *sweptFleet) {
-	move := &sweptMoves{
+func withGuestsToMove(f *cliFleet) {
+	move := &fakeMoves{
 		jobs: map[string]*homelabv1.BackupJob{}, saved: map[string]fakeVM{}, starts: map[*fakeVM]int{}, onboot: map[*fakeVM]bool{}, written: map[string]string{},
 	}
 	f.eachVM(func(vm *fakeVM) {
@@ -45,14 +41,14 @@ func withGuestsToMove(f *sweptFleet) {
 		move.written[vm.id.GetUuid()] = vm.disks["scsi1"]
 	})
 
-	text := append(sweptCommand{hosts: 2, quickStart: true}.spec(), "\nbackups: {storage: nas, test: off}\n"...)
+	text := append(cliCommand{hosts: 2, quickStart: true}.spec(), "\nbackups: {storage: nas, test: off}\n"...)
 	f.Write("homelab.yaml", text)
 	f.mustRun("apply -f homelab.yaml --yes")
 	f.Write("homelab.yaml", append(text, "defaults: {hosts: [pve2]}\n"...))
 }
 
-func (a sweptAgent) addMoveFacts(o *homelabv1.Observation) {
-	move := a.swept.move
+func (a cliAgent) addMoveFacts(o *homelabv1.Observation) {
+	move := a.fleet.move
 	if move == nil {
 		return
 	}
@@ -80,8 +76,8 @@ func (a sweptAgent) addMoveFacts(o *homelabv1.Observation) {
 	}
 }
 
-func (a sweptAgent) saveForMove(req *agentv1.BackUpGuestRequest) {
-	f := a.swept
+func (a cliAgent) saveForMove(req *agentv1.BackUpGuestRequest) {
+	f := a.fleet
 	if f.move == nil {
 		return
 	}
@@ -100,8 +96,8 @@ func (a sweptAgent) saveForMove(req *agentv1.BackUpGuestRequest) {
 }
 
 // executeMoveStep reports whether it has done the step. The fake cluster knows a VM by its k3s, so only the guest's VM has that field.
-func (a sweptAgent) executeMoveStep(req *agentv1.RunRequest, vm *fakeVM) (done bool) {
-	f := a.swept
+func (a cliAgent) executeMoveStep(req *agentv1.RunRequest, vm *fakeVM) (done bool) {
+	f := a.fleet
 	s := req.GetStep()
 	if f.move == nil {
 		return false
@@ -139,8 +135,8 @@ func (a sweptAgent) executeMoveStep(req *agentv1.RunRequest, vm *fakeVM) (done b
 	return true
 }
 
-func (a sweptAgent) retire(req *agentv1.RunRequest, vm *fakeVM) {
-	f := a.swept
+func (a cliAgent) retire(req *agentv1.RunRequest, vm *fakeVM) {
+	f := a.fleet
 	if slices.Contains(f.move.jobs[a.Name].GetVmids(), vm.id.GetVmid()) {
 		f.move.faults = append(f.move.faults, vm.name+" was retired while it was in the job")
 	}
@@ -159,7 +155,7 @@ func (a sweptAgent) retire(req *agentv1.RunRequest, vm *fakeVM) {
 }
 
 // writeAfterStart lets a guest write, and records a fault if its VM has lost an earlier write, or if its twin may run.
-func (f *sweptFleet) writeAfterStart(vm *fakeVM) {
+func (f *cliFleet) writeAfterStart(vm *fakeVM) {
 	move := f.move
 	uuid := vm.id.GetUuid()
 	if vm.disks["scsi1"] != move.written[uuid] {
@@ -180,20 +176,7 @@ func (f *sweptFleet) writeAfterStart(vm *fakeVM) {
 	}
 }
 
-// finishMove checks that the same command finishes a move, and that nothing was lost on the way.
-func (r *sweptRun) finishMove() {
-	if r.move == nil {
-		return
-	}
-	if r.typeCommand(strings.Fields(r.command.line)) != 0 {
-		r.errorf("the same command has not finished the move")
-	}
-	for _, fault := range r.findMoveFaults() {
-		r.errorf("%s", fault)
-	}
-}
-
-func (f *sweptFleet) findMoveFaults() (faults []string) {
+func (f *cliFleet) findMoveFaults() (faults []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	faults = slices.Clone(f.move.faults)
@@ -212,54 +195,8 @@ func (f *sweptFleet) findMoveFaults() (faults []string) {
 			}
 		}
 	}
-	if running != len(sweptMove.guests()) {
+	if running != len(moveCommand.guests()) {
 		faults = append(faults, fmt.Sprint(running, " guests run"))
 	}
 	return faults
-}
-
-func TestMoveSurvivesTheEndOfTheControllerAfterEachPhase(t *testing.T) {
-	t.Parallel()
-	for _, step := range []string{"stop/pve1/", "back_up/", "restore_vm/pve2/", "retire/pve1/", "adopt/pve2/", "start/pve2/"} {
-		t.Run(strings.ReplaceAll(step, "/", ":"), func(t *testing.T) {
-			t.Parallel()
-			f := newSweptFleetFor(t, sweptMove)
-			withGuestsToMove(f)
-			var killed atomic.Bool
-			f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
-				err := do()
-				if s.GetId() == step+"server-1" && !killed.Swap(true) {
-					f.c.reconciler.Shutdown()
-				}
-				return err
-			}))
-			_, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
-			expect.Equal(t, "reached the step\n"+out, killed.Load(), true)
-
-			f.c.kill()
-			f.awaitSteps()
-			f.c = f.startController()
-			f.c.reconcileOnce(t)
-			expect.Equal(t, "faults after\n"+f.c.describeLastRun(t), strings.Join(f.findMoveFaults(), "; "), "")
-		})
-	}
-}
-
-// A person starts and stops the old VM in Proxmox while its copy is restored.
-func TestMoveNeverTakesACopyThatLacksAWrite(t *testing.T) {
-	t.Parallel()
-	f := newSweptFleetFor(t, sweptMove)
-	withGuestsToMove(f)
-	var started atomic.Bool
-	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
-		if s.GetId() == "restore_vm/pve2/server-1" && !started.Swap(true) {
-			f.withLock(func() { f.writeAfterStart(f.agents["pve1"].vms[s.GetVmid()]) })
-			f.clock.advance(time.Minute)
-		}
-		return do()
-	}))
-
-	f.mustRun(sweptMove.line + " --yes")
-	expect.Equal(t, "the old VM has run", started.Load(), true)
-	expect.Equal(t, "faults", strings.Join(f.findMoveFaults(), "; "), "")
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // failReads makes each read of an archive fail until restore is called.
-func (f *sweptFleet) failReads(err error) (restore func()) {
+func (f *cliFleet) failReads(err error) (restore func()) {
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if s.GetAction() == homelabv1.Action_ACTION_COPY_FILES {
 			return err
@@ -23,7 +23,7 @@ var errFlippedBit = errdefs.Errorf(errdefs.ErrDamaged, "the archive is damaged: 
 
 func TestDamagedArchiveFailsAndThenCountsForNothing(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	f := newCLIFleetFor(t, cliCommand{hosts: 1, quickStart: true})
 	withTestedAndNewerBackup(f)
 
 	f.failReads(errdefs.Errorf(errdefs.ErrUnavailable, "the NAS does not respond"))

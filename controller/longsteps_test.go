@@ -16,7 +16,7 @@ import (
 )
 
 // longCommands have one long step each, for worker-1.
-var longCommands = map[string]sweptCommand{
+var longCommands = map[string]cliCommand{
 	"copy":    {line: "volumes restore apps/photos", prepare: withBackupStorage},
 	"test":    {line: "volumes test worker-1", prepare: withBackupStorage},
 	"backup":  {line: "backup create worker-1", prepare: withBackupStorage},
@@ -25,7 +25,7 @@ var longCommands = map[string]sweptCommand{
 
 // hangingRun is a command whose long step hangs.
 type hangingRun struct {
-	*sweptFleet
+	*cliFleet
 	number int64
 	goOn   func()
 	ended  chan struct{}
@@ -33,15 +33,15 @@ type hangingRun struct {
 	output string
 }
 
-func startHangingRun(t *testing.T, command sweptCommand) *hangingRun {
+func startHangingRun(t *testing.T, command cliCommand) *hangingRun {
 	t.Helper()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	f := newCLIFleetFor(t, cliCommand{hosts: 1, quickStart: true})
 	command.prepare(f)
 
 	hangs := make(chan struct{})
 	hang := sync.OnceFunc(func() { close(hangs) })
 	released := make(chan struct{})
-	r := &hangingRun{sweptFleet: f, goOn: sync.OnceFunc(func() { close(released) }), ended: make(chan struct{})}
+	r := &hangingRun{cliFleet: f, goOn: sync.OnceFunc(func() { close(released) }), ended: make(chan struct{})}
 	t.Cleanup(r.finish)
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if action.IsLong(s) {
@@ -73,7 +73,7 @@ func (r *hangingRun) record() *controllerv1.RunRecord {
 	return must(r.c.Store.Runs.Get(r.T.Context(), r.number))
 }
 
-func (f *sweptFleet) mustExitBesideRuns(want int, line string) string {
+func (f *cliFleet) mustExitBesideRuns(want int, line string) string {
 	f.T.Helper()
 	code, out := f.hlctlBesideRuns(f.T.Context(), strings.Fields(line)...)
 	if code != want {
@@ -83,7 +83,7 @@ func (f *sweptFleet) mustExitBesideRuns(want int, line string) string {
 }
 
 // stopInProxmox stops a guest without homelab.
-func (f *sweptFleet) stopInProxmox(guest string) {
+func (f *cliFleet) stopInProxmox(guest string) {
 	f.eachVM(func(vm *fakeVM) {
 		if vm.name == guest {
 			f.powerOff(vm)
@@ -176,7 +176,7 @@ func TestApplyAfterARestoreUndoesNoNewerSpec(t *testing.T) {
 	t.Parallel()
 	r := startHangingRun(t, longCommands["restore"])
 
-	r.Write("newer.yaml", append(sweptCommand{hosts: 1, quickStart: true}.spec(), "\nbackups: {storage: local, test: monthly}\n"...))
+	r.Write("newer.yaml", append(cliCommand{hosts: 1, quickStart: true}.spec(), "\nbackups: {storage: local, test: monthly}\n"...))
 	r.mustExitBesideRuns(3, "apply --yes -f "+r.Path("newer.yaml"))
 	r.finish()
 
@@ -210,7 +210,7 @@ func TestRestoreOfFilesKeepsItsArchiveAndSwapsOnlyWhatWasConfirmed(t *testing.T)
 
 func TestNoGuestIsBackedUpDuringAPause(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptCommand{hosts: 1, quickStart: true})
+	f := newCLIFleetFor(t, cliCommand{hosts: 1, quickStart: true})
 	withBackupStorage(f)
 	f.c.pauseNow(t, "not now")
 

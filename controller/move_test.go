@@ -14,7 +14,7 @@ import (
 
 func TestMoveIsCheckedBeforeItsStop(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptMove)
+	f := newCLIFleetFor(t, moveCommand)
 	withGuestsToMove(f)
 	eachVM := func(change func(*homelabv1.VirtualMachine)) func(*homelabv1.Observation) {
 		return func(o *homelabv1.Observation) {
@@ -64,7 +64,7 @@ func TestMoveIsCheckedBeforeItsStop(t *testing.T) {
 
 func TestFailedBackupOfAMoveIsNotReplacedByAnEarlierOne(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptMove)
+	f := newCLIFleetFor(t, moveCommand)
 	withGuestsToMove(f)
 	f.mustRun("backup create")
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
@@ -74,7 +74,7 @@ func TestFailedBackupOfAMoveIsNotReplacedByAnEarlierOne(t *testing.T) {
 		return do()
 	}))
 
-	code, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
+	code, out := f.hlctl(t.Context(), confirmed(moveCommand.line)...)
 	expect.Equal(t, "exit code of "+out, code, 1)
 	expect.Contains(t, out, "has not had its effect")
 	expect.Absent(t, out, "VM restored")
@@ -85,31 +85,31 @@ func TestFailedBackupOfAMoveIsNotReplacedByAnEarlierOne(t *testing.T) {
 
 func TestSecondApplyLeavesARunningMoveAlone(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptMove)
+	f := newCLIFleetFor(t, moveCommand)
 	withGuestsToMove(f)
 	var second string
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if s.GetId() == "back_up/worker-2" {
-			_, second = f.hlctlBesideRuns(t.Context(), confirmed(sweptMove.line)...)
+			_, second = f.hlctlBesideRuns(t.Context(), confirmed(moveCommand.line)...)
 		}
 		return do()
 	}))
 
-	f.mustRun(sweptMove.line + " --yes")
+	f.mustRun(moveCommand.line + " --yes")
 	expect.Contains(t, second, "is in progress", "the move of worker-2 must end first")
 	expect.Equal(t, "faults", strings.Join(f.findMoveFaults(), "; "), "")
 }
 
 func TestMovedServerKeepsItsEtcdMember(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptMove)
+	f := newCLIFleetFor(t, moveCommand)
 	withGuestsToMove(f)
 	moved := bytes.Replace(must(os.ReadFile(f.Path("homelab.yaml"))), []byte("count: 1"), []byte("count: 3"), 1)
 	f.Write("homelab.yaml", bytes.Replace(moved, []byte("[pve2]"), []byte("[pve1, pve2]"), 1))
-	f.mustRun(sweptMove.line + " --yes")
+	f.mustRun(moveCommand.line + " --yes")
 
 	f.Write("homelab.yaml", moved)
-	code, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
+	code, out := f.hlctl(t.Context(), confirmed(moveCommand.line)...)
 	expect.Equal(t, "exit code of "+out, code, 0)
 	expect.Contains(t, out, "then server-1")
 	expect.Absent(t, out, "left the cluster")
@@ -117,7 +117,7 @@ func TestMovedServerKeepsItsEtcdMember(t *testing.T) {
 
 func TestFailedRestoreOfAMoveLeavesNoRecordOfACopy(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleetFor(t, sweptMove)
+	f := newCLIFleetFor(t, moveCommand)
 	withGuestsToMove(f)
 	f.around.Store(new(func(s *homelabv1.Step, do func() error) error {
 		if s.GetAction() == homelabv1.Action_ACTION_RESTORE_VM {
@@ -126,7 +126,7 @@ func TestFailedRestoreOfAMoveLeavesNoRecordOfACopy(t *testing.T) {
 		return do()
 	}))
 
-	_, out := f.hlctl(t.Context(), confirmed(sweptMove.line)...)
+	_, out := f.hlctl(t.Context(), confirmed(moveCommand.line)...)
 	expect.Contains(t, out, "worker-2 is back in service")
 	expect.Equal(t, "copy", must(f.c.Store.Guests.All(t.Context()))["worker-2"].Move.Copy, records.MoveCopy{})
 }

@@ -22,8 +22,8 @@ func TestRenameIsRefusedWithItsSecondPhase(t *testing.T) {
 
 func TestReplacingTheClusterAsksForALostDiskBeforeItsFirstPhase(t *testing.T) {
 	t.Parallel()
-	command := sweptCommand{hosts: 1, quickStart: true}
-	f := newSweptFleetFor(t, command)
+	command := cliCommand{hosts: 1, quickStart: true}
+	f := newCLIFleetFor(t, command)
 	withLostServer(f)
 	mustRefuse := func(line, want string) {
 		t.Helper()

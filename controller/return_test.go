@@ -12,9 +12,9 @@ import (
 )
 
 // crashAfter runs a command, ends the controller after a step, and starts the next controller.
-func crashAfter(t *testing.T, command sweptCommand, step string) *sweptRun {
+func crashAfter(t *testing.T, command cliCommand, step string) *faultyRun {
 	t.Helper()
-	f := newSweptFleetFor(t, command)
+	f := newCLIFleetFor(t, command)
 	if command.prepare != nil {
 		command.prepare(f)
 	}
@@ -34,10 +34,10 @@ func crashAfter(t *testing.T, command sweptCommand, step string) *sweptRun {
 	f.awaitSteps()
 	f.c = f.startController()
 	f.writeHlctlConfig()
-	return &sweptRun{sweptFleet: f, command: command}
+	return &faultyRun{cliFleet: f, command: command}
 }
 
-func (r *sweptRun) mustHaveOutOfService(want string) {
+func (r *faultyRun) mustHaveOutOfService(want string) {
 	r.T.Helper()
 	stopped, cordoned := r.outOfService()
 	expect.Equal(r.T, "out of service after\n"+r.c.describeLastRun(r.T), strings.Join(append(stopped, cordoned...), " "), want)
@@ -56,7 +56,7 @@ func TestReturnAfterACrash(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := crashAfter(t, sweptCommand{hosts: 4, line: tc.line}, tc.step)
+			r := crashAfter(t, cliCommand{hosts: 4, line: tc.line}, tc.step)
 			if tc.staysOff != "" {
 				expect.Equal(t, "owner", r.c.guestRecord(t, tc.staysOff).Outage.Owner, "")
 				r.c.mustStayIdle(t)
@@ -71,7 +71,7 @@ func TestReturnAfterACrash(t *testing.T) {
 	}
 }
 
-var restartOfWorker = sweptCommand{hosts: 1, quickStart: true, line: "guests restart worker-1"}
+var restartOfWorker = cliCommand{hosts: 1, quickStart: true, line: "guests restart worker-1"}
 
 func TestReturnYieldsToAPersonsStop(t *testing.T) {
 	t.Parallel()
@@ -115,7 +115,7 @@ func TestReturnGivesUpAfterThreeStarts(t *testing.T) {
 
 func TestPauseReturnsTheGuestOfAnInterruptedMove(t *testing.T) {
 	t.Parallel()
-	r := crashAfter(t, sweptMove, "back_up/worker-2")
+	r := crashAfter(t, moveCommand, "back_up/worker-2")
 	r.c.pauseNow(t, "new disks")
 	r.c.reconciler.Wait()
 	r.mustHaveOutOfService("")
@@ -124,7 +124,7 @@ func TestPauseReturnsTheGuestOfAnInterruptedMove(t *testing.T) {
 
 func TestReturnTakesBackTheCopyOfARetiredVM(t *testing.T) {
 	t.Parallel()
-	r := crashAfter(t, sweptMove, "retire/pve1/worker-2")
+	r := crashAfter(t, moveCommand, "retire/pve1/worker-2")
 	r.c.pauseNow(t, "new disks")
 	r.c.reconciler.Wait()
 	r.mustHaveOutOfService("")
@@ -137,7 +137,7 @@ func TestOnlyACommandAboutItsGuestCancelsAnInterruptedMove(t *testing.T) {
 	for line, goals := range map[string]int{"guests start server-1 --yes": 1, "k3s snapshot --yes": 1, "guests start worker-2 --yes": 0} {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
-			r := crashAfter(t, sweptMove, "back_up/worker-2")
+			r := crashAfter(t, moveCommand, "back_up/worker-2")
 			r.hlctl(t.Context(), strings.Fields(line)...)
 			expect.Equal(t, "unfinished goals", len(must(r.c.ChooseSpec(t.Context())).Goals), goals)
 
@@ -149,7 +149,7 @@ func TestOnlyACommandAboutItsGuestCancelsAnInterruptedMove(t *testing.T) {
 
 func TestReturnEndsTheDrainOfACancelledReboot(t *testing.T) {
 	t.Parallel()
-	r := crashAfter(t, sweptCommand{hosts: 1, quickStart: true, line: "hosts reboot pve1"}, "stop/pve1/worker-1")
+	r := crashAfter(t, cliCommand{hosts: 1, quickStart: true, line: "hosts reboot pve1"}, "stop/pve1/worker-1")
 	r.c.pauseNow(t, "new disks")
 	r.c.reconciler.Wait()
 	r.mustHaveOutOfService("")

@@ -13,7 +13,7 @@ import (
 )
 
 // bootsSince returns a function that counts the boots of each guest from now on.
-func (f *sweptFleet) bootsSince() func() []int {
+func (f *cliFleet) bootsSince() func() []int {
 	var before []int
 	f.eachVM(func(vm *fakeVM) { before = append(before, vm.system.boots) })
 	return func() (boots []int) {
@@ -23,7 +23,7 @@ func (f *sweptFleet) bootsSince() func() []int {
 }
 
 // refuseStep makes the step with that id fail. The empty id ends that.
-func (f *sweptFleet) refuseStep(id string) {
+func (f *cliFleet) refuseStep(id string) {
 	around := func(s *homelabv1.Step, do func() error) error {
 		if s.GetId() == id {
 			return errdefs.Errorf(errdefs.ErrRefused, "exit 1")
@@ -33,7 +33,7 @@ func (f *sweptFleet) refuseStep(id string) {
 	f.around.Store(&around)
 }
 
-func (f *sweptFleet) mustFailInPart(line string) {
+func (f *cliFleet) mustFailInPart(line string) {
 	f.T.Helper()
 	if code, out := f.hlctl(f.T.Context(), strings.Fields(line)...); code != 3 {
 		f.T.Fatalf("exit code = %d, want 3\n%s", code, out)
@@ -42,7 +42,7 @@ func (f *sweptFleet) mustFailInPart(line string) {
 
 func TestUpdateStopsAtTheFirstFailedInstallation(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	f.offerKernel("k3s-1", "k3s-2", "k3s-3")
 	boots := f.bootsSince()
 
@@ -58,7 +58,7 @@ func TestUpdateStopsAtTheFirstFailedInstallation(t *testing.T) {
 
 func TestUpdateChangesNoHostIfTheLastOneIsRefused(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	f.offerKernel("pve1", "pve2", "pve3", "k3s-1")
 	f.withLock(func() {
 		f.agents["pve3"].system.removals = []string{"proxmox-ve"}
@@ -73,7 +73,7 @@ func TestUpdateChangesNoHostIfTheLastOneIsRefused(t *testing.T) {
 
 func TestVerifyFailureProtectsTheOtherGuests(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	f.editSpecFile("  user: ubuntu\n", "  user: ubuntu\n  verify: [test -e /dev/dri]\n")
 	f.mustRun("apply -f homelab.yaml --yes")
 	boots := f.bootsSince()
@@ -91,14 +91,14 @@ func TestVerifyFailureProtectsTheOtherGuests(t *testing.T) {
 	expect.Absent(t, fmt.Sprint(f.c.problems(t)), "verify-failed")
 }
 
-func (f *sweptFleet) editSpecFile(from, to string) {
+func (f *cliFleet) editSpecFile(from, to string) {
 	f.Write("homelab.yaml", bytes.Replace(must(os.ReadFile(f.Path("homelab.yaml"))), []byte(from), []byte(to), 1))
 }
 
 func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 	t.Parallel()
 	const next = "v1.35.1+k3s1"
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	f.withLock(func() {
 		f.Nodes["k3s-1"].Version = next
 		f.Nodes["k3s-2"].Version = next
@@ -114,7 +114,7 @@ func TestRecreateFinishesAnUpgradeThatBeganByHand(t *testing.T) {
 
 func TestApplyThatLeavesWorkIsPartial(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 4)
+	f := newCLIFleet(t, 4)
 	f.mustRun("guests stop k3s-4 --yes")
 	f.editSpecFile("v1.35.0+k3s1", "v1.35.1+k3s1")
 	f.withLock(func() {

@@ -13,7 +13,7 @@ import (
 type shownProblem struct{ ID, Kind, Severity, Cause, Text string }
 
 // readJSON decodes the output of a command. It does not wait for the end of a run.
-func (f *sweptFleet) readJSON(command string, into any) {
+func (f *cliFleet) readJSON(command string, into any) {
 	out := must(os.CreateTemp(f.Dir, command))
 	defer out.Close()
 	cli.Main(f.T.Context(), []string{"--config", f.Path("hlctl.yaml"), command, "-o", "json"}, out, out, out)
@@ -37,7 +37,7 @@ func wantNoWarning(t *testing.T, when string, problems []shownProblem) {
 
 func TestStatusHasNoWarningForRequestedChanges(t *testing.T) {
 	t.Parallel()
-	f := newSweptFleet(t, 3)
+	f := newCLIFleet(t, 3)
 	checkStatus := func(when string) {
 		var status struct{ Problems []shownProblem }
 		f.readJSON("status", &status)

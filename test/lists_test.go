@@ -71,7 +71,7 @@ func TestMakefilePatternsMatchTests(t *testing.T) {
 func TestEveryTestHasASchedule(t *testing.T) {
 	targetOfTag := map[string]string{
 		"e2e": "release-check", "dist": "release-check", "e2e && dist": "release-check", "kubernetes": "release-check",
-		"bench": "bench", "e2e && bench": "bench", "kubernetes && bench": "bench-kubernetes", "soak": "soak-random",
+		"bench": "bench", "e2e && bench": "bench", "kubernetes && bench": "bench-kubernetes", "soak": "soak",
 	}
 	inCI := []string{"race", "!race", "unix"}
 	const recorder = "manual" // writes a fixture, and checks nothing

@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [bench, bench-kubernetes, soak-random, soak-life]
+        target: [bench, bench-kubernetes, soak, years]
     uses: ./.github/workflows/long.yml
     with:
       target: ${{ matrix.target }}

@@ -192,6 +192,22 @@ func (d *drill) typeCommand(args ...string) result {
 	return d.mustSay(r, 0)
 }
 
+// maxCommands is how many fixes may be needed to bring the cluster back.
+const maxCommands = 5
+
+// statusDoc is what a drill reads of hlctl status.
+type statusDoc struct {
+	Run      int
+	Problems []problemDoc
+}
+
+// isInProgress reports whether a run is in progress, or a goal will continue by itself.
+func (s statusDoc) isInProgress() bool {
+	return s.Run != 0 || slices.ContainsFunc(s.Problems, func(p problemDoc) bool {
+		return strings.HasPrefix(p.ID, "goal-interrupted") && slices.Contains(p.WaysOut[0].Args, "follow")
+	})
+}
+
 // followStatus follows the first fix of each problem that needs a person, until all guests are healthy.
 func (d *drill) followStatus() {
 	d.t.Helper()

@@ -24,7 +24,7 @@ import (
 var notTyped = []struct{ command, by string }{
 	{`^hlctl recover `, "TestRecoverReplacesALostController, TestRecoverRestoresAClusterOnNewHosts"},
 	{`^hlctl backup .*--from`, "TestBackupsAreCopiedVerifiedAndRestored, TestBackupsGoToARealS3Server"},
-	{`^hlctl backup create worker-1$`, "TestPruningOfFortyNights"},
+	{`^hlctl backup create worker-1$`, "TestNightOfPruning"},
 	{`^hlctl guests (stop|start) worker-1$`, "TestVolumesComeBackFromProxmoxBackups"},
 	{`^hlctl volumes (restore |ls |test)`, "TestFilesComeBackAndNothingIsLeft, kubernetes.TestQuickStart"},
 	{`^make (un)?install`, "test.TestDistMakeInstallAndUninstall"},

@@ -15,20 +15,20 @@ import (
 	"github.com/homeiac/homelab/test/expect"
 )
 
-// fortyNights is a lab with one guest, whose job has first run 39 days ago.
-type fortyNights struct {
+// prunedLab is a lab with one guest, whose job has first run four days ago. test/years has the later nights.
+type prunedLab struct {
 	*lab
 	ago    int      // the next night
 	theirs []string // the archives that homelab must never delete
 }
 
-func TestPruningOfFortyNights(t *testing.T) {
+func TestNightOfPruning(t *testing.T) {
 	runInParallel(t)
-	n := &fortyNights{lab: newSteadyLab(t, options{hosts: 1, standalone: true}), ago: 39}
+	n := &prunedLab{lab: newSteadyLab(t, options{hosts: 1, standalone: true}), ago: 4}
 	n.addExportedNAS()
 	n.applySpec(func(d doc) {
 		d["heal"] = "auto" // the controller then checks more often
-		d["backups"] = doc{"storage": "nas", "retention": "keep-last=4"}
+		d["backups"] = doc{"storage": "nas", "retention": "keep-last=3"}
 		d["guests"] = doc{"web": doc{"host": "pve1", "vmid": 201, "options": doc{"agent": "enabled=1,freeze-fs-on-backup=0"}}}
 		delete(d, "k3s")
 	})
@@ -42,63 +42,32 @@ func TestPruningOfFortyNights(t *testing.T) {
 		})
 	}
 
-	stage("the end of a backup starts the pruning", func() {
-		n.pass(2)
+	stage("a rename keeps the job's settings", func() {
+		n.pass(3)
 		n.theirs = n.archives()[:1]
 		mustWrite(n.t, n.dump(n.theirs[0]+".notes"), n.read(n.theirs[0]+".notes")+" before the upgrade")
-		n.pass(5)
-		n.awaitNights(33, 34, 35, 36)
-		n.mustSay(n.hlctl("runs"), 0, "prune archives")
-	})
-	stage("failed nights push nothing out", func() {
-		for _, fault := range []string{"storage-off", "storage-full"} {
-			n.fault(fault, "pve1/nas")
-			n.pass(4)
-			n.hlctl("volumes")
-			n.fault(fault, "pve1/nas", "off")
-		}
 		n.pass(1)
-		n.awaitListedNights(24, 33, 34, 35)
+
+		n.onHost("pve1", "pvesh set /cluster/backup/"+n.jobID()+" --storage nas --bwlimit 1000 --notes-template 'nightly {{guestname}}'")
+		n.applySpec(func(d doc) { d["was"], d["name"] = d["name"], "renamed" })
+		expect.Contains(n.t, n.readJobs("pve1"), "homelab-renamed-", "bwlimit 1000", "nightly {{guestname}} homelab-job-")
 	})
-	stage("the controller catches up after ten nights", func() {
-		n.fault("controller-kill", "controller-1")
-		n.pass(10)
-		expect.Equal(n.t, "archives without a controller", len(n.archives()), 15)
+	stage("the end of a backup starts the pruning, which spares the archives of others", func() {
+		n.onHost("pve1", "pvesh create /cluster/backup --id mine --vmid 201 --storage nas --schedule 03:00 --prune-backups keep-all=1")
 		n.fault("no-delete", "pve1/nas")
-		n.fault("controller-start", "controller-1")
-		n.awaitOnline("pve1")
-		n.hlctl("volumes")
+		n.pass(1)
+		n.onHost("pve1", "pvesh delete /cluster/backup/mine")
+		n.theirs = append(n.theirs, slices.DeleteFunc(n.archives(), func(name string) bool { return n.read(name+".notes") != "" })...)
+		expect.Equal(n.t, "archives that are not homelab's", len(n.theirs), 2)
 		n.eventually("status reports the failed pruning", func() (bool, string) {
 			out := n.hlctl("status").String()
 			return strings.Contains(out, "Archives could not be pruned or held"), out
 		})
 
 		n.fault("no-delete", "pve1/nas", "off")
-		n.awaitListedNights(14, 15, 16, 17)
-	})
-	stage("a rename keeps the job's settings, and a second job keeps its archives", func() {
-		n.onHost("pve1", "pvesh set /cluster/backup/"+n.jobID()+" --storage nas --bwlimit 1000 --notes-template 'nightly {{guestname}}'")
-		n.applySpec(func(d doc) { d["was"], d["name"] = d["name"], "renamed" })
-		expect.Contains(n.t, n.readJobs("pve1"), "homelab-renamed-", "bwlimit 1000", "nightly {{guestname}} homelab-job-")
-
-		n.onHost("pve1", "pvesh create /cluster/backup --id mine --vmid 201 --storage nas --schedule 03:00 --prune-backups keep-all=1")
-		n.pass(5)
-		n.onHost("pve1", "pvesh delete /cluster/backup/mine")
-		n.theirs = append(n.theirs, slices.DeleteFunc(n.archives(), func(name string) bool { return n.read(name+".notes") != "" })...)
-		expect.Equal(n.t, "archives that are not homelab's", len(n.theirs), 6)
-		n.awaitListedNights(9, 10, 11, 12)
-	})
-	stage("a recovered controller prunes only after an apply", func() {
-		n.fault("controller-kill", "controller-1")
-		n.mustSay(n.hlctl("recover", "root@"+n.net+".201", "--hosts", n.net+".1", "--no-ssh", "--yes", "--root-key", n.path("pki", "ca.key")), 0)
-		n.fault("controller-start", "controller-1", n.path("pki", "controller-controller-1"))
-		n.awaitOnline("pve1")
-		n.pass(9)
-		n.mustSay(n.hlctl("volumes"), 0)
-
-		expect.Equal(n.t, "archives before the apply", len(n.archives()), 19)
-		n.mustSay(n.hlctl("apply", "-f", n.spec, "--yes"), 0, "homelab deletes")
-		n.awaitListedNights(0, 1, 2, 3)
+		n.hlctl("volumes")
+		n.awaitNights(0, 1, 2)
+		n.mustSay(n.hlctl("runs"), 0, "prune archives")
 	})
 	stage("a manual backup is held without the flag, and doctor has no warning", func() {
 		n.mustSay(n.hlctl("backup", "create", "nobody"), 1, "is not a guest")
@@ -107,7 +76,7 @@ func TestPruningOfFortyNights(t *testing.T) {
 		expect.Equal(n.t, "the manual archive is protected", n.has(manual+".protected"), false)
 		expect.Contains(n.t, n.read(manual+".notes"), "homelab-manual-")
 
-		n.mustSay(n.hlctl("doctor"), 0, "never prunes 6 archives")
+		n.mustSay(n.hlctl("doctor"), 0, "never prunes 2 archives")
 	})
 	stage("the newest archive of a lost VM is held", func() {
 		n.applySpec(func(d doc) {
@@ -127,39 +96,39 @@ func TestPruningOfFortyNights(t *testing.T) {
 	})
 }
 
-func (n *fortyNights) applySpec(change func(doc)) {
+func (n *prunedLab) applySpec(change func(doc)) {
 	n.t.Helper()
 	n.changeSpec(change)
 	n.mustDo(0, "apply", "-f", n.spec)
 }
 
-func (n *fortyNights) jobID() string {
+func (n *prunedLab) jobID() string {
 	return regexp.MustCompile(`homelab-\S+`).FindString(n.readJobs("pve1"))
 }
 
 // pass runs the jobs of the next nights.
-func (n *fortyNights) pass(nights int) {
+func (n *prunedLab) pass(nights int) {
 	n.t.Helper()
 	n.ago -= nights
 	n.fault("backup-job", "pve1", fmt.Sprint(nights), fmt.Sprint(n.ago+1))
 }
 
-func (n *fortyNights) dump(name string) string {
+func (n *prunedLab) dump(name string) string {
 	return n.path("exports", n.net+".60", "backup", "dump", name)
 }
 
-func (n *fortyNights) read(name string) string {
+func (n *prunedLab) read(name string) string {
 	text, _ := os.ReadFile(n.dump(name)) // an archive may have no notes
 	return string(text)
 }
 
-func (n *fortyNights) has(name string) bool {
+func (n *prunedLab) has(name string) bool {
 	_, err := os.Stat(n.dump(name))
 	return err == nil
 }
 
 // archives returns the names of the archives, oldest first.
-func (n *fortyNights) archives() (names []string) {
+func (n *prunedLab) archives() (names []string) {
 	files, _ := filepath.Glob(n.dump("vzdump-*"))
 	for _, file := range files {
 		if strings.HasSuffix(file, ".vma") || strings.HasSuffix(file, ".zst") {
@@ -169,15 +138,8 @@ func (n *fortyNights) archives() (names []string) {
 	return names
 }
 
-// awaitListedNights is awaitNights without the wait for the controller's own listing.
-func (n *fortyNights) awaitListedNights(ago ...int) {
-	n.t.Helper()
-	n.hlctl("volumes")
-	n.awaitNights(ago...)
-}
-
 // awaitNights waits until the storage has all archives that are not homelab's, and one of the job from each of those nights.
-func (n *fortyNights) awaitNights(ago ...int) {
+func (n *prunedLab) awaitNights(ago ...int) {
 	n.t.Helper()
 	n.eventually(fmt.Sprint("the job's archives are ", ago, " days old"), func() (bool, string) {
 		var got []int

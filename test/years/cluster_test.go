@@ -37,9 +37,15 @@ type cluster struct {
 	caHash  string
 	created time.Time
 	// claimCreated is when the user has installed the application with the claim on photos; zero for never.
-	claimCreated time.Time
+	claimCreated   time.Time
+	newestSnapshot string
 	// struck has the time at which a fault has last stopped each server.
 	struck map[string]time.Time
+}
+
+func newCluster(first *memorytest.VM) *cluster {
+	caHash := fmt.Sprintf("%x", sha256.Sum256([]byte(first.UUID)))
+	return &cluster{Cluster: fleettest.NewCluster(), caHash: caHash, created: time.Now(), struck: map[string]time.Time{}}
 }
 
 // installation is the k3s on a system disk. It is the zero value without k3s.
@@ -49,11 +55,20 @@ type installation struct {
 	role          homelabv1.Role
 	version       string
 	isDisabled    bool
+	isForeign     bool // another tool has installed it, and homelab has not taken it over
 	restartsUntil time.Time
 }
 
 func (in installation) isServer() bool { return in.role == homelabv1.Role_ROLE_SERVER }
 func (in installation) isActive() bool { return in.cluster != nil && !in.isDisabled }
+
+func (in installation) describe() *homelabv1.K3SInstallation {
+	layout := homelabv1.K3SLayout_K3S_LAYOUT_MANAGED
+	if in.isForeign {
+		layout = homelabv1.K3SLayout_K3S_LAYOUT_FOREIGN
+	}
+	return &homelabv1.K3SInstallation{Layout: layout, Unit: "k3s", Role: in.role, NodeName: in.node, CaHash: in.cluster.caHash}
+}
 
 func (c *cluster) hasClaim() bool { return c != nil && !c.claimCreated.IsZero() }
 func (c *cluster) token() string  { return "K10" + c.caHash + "::server:s3cret" }
@@ -77,7 +92,7 @@ func (c *cluster) isRegistered(in installation) bool {
 // responds reports whether the k3s in a VM works as a node of the cluster.
 func (w *world) responds(v *memorytest.VM) bool {
 	in := w.systemOf(v).k3s
-	return isUp(v) && in.isActive() && w.cluster.isRegistered(in) && !time.Now().Before(in.restartsUntil)
+	return w.answers(v) && in.isActive() && w.cluster.isRegistered(in) && !time.Now().Before(in.restartsUntil)
 }
 
 // servesAPI reports whether a VM is a server that has a quorum.
@@ -141,7 +156,7 @@ func (w *world) handleServerStop(v placedVM, byProduct bool) {
 // judgeStopOf tells the oracle that a command stops the k3s in some VMs.
 func (w *world) judgeStopOf(vms ...*memorytest.VM) {
 	c := w.cluster
-	if c == nil {
+	if c == nil || w.askedForRestore { // see oracle.EmergencyStop
 		return
 	}
 
@@ -165,29 +180,26 @@ func (w *world) changeK3s(v *memorytest.VM, change func(*installation)) {
 }
 
 // installK3s registers a guest in the cluster.
-func (w *world) installK3s(v *memorytest.VM, req *agentv1.RunRequest) error {
+func (w *world) installK3s(v *memorytest.VM, name string, want *homelabv1.K3SWant) error {
 	c := w.cluster
-	name := req.GetWant().GetNodeName()
-	isWorker := req.GetK3S().GetRole() != homelabv1.Role_ROLE_SERVER
+	isWorker := want.GetRole() != homelabv1.Role_ROLE_SERVER
 	if keepsNode := isWorker && c.Nodes[name] != nil; !keepsNode { // a worker whose password was admitted takes its old Node
-		if err := c.Register(name, w.entryOf(v).address, req.GetK3S()); err != nil {
+		if err := c.Register(name, w.entryOf(v).address, want); err != nil {
 			return err
 		}
 	}
 
 	node := c.Nodes[name]
-	node.Version = req.GetK3S().GetVersion()
+	node.Version = want.GetVersion()
 	w.changeK3s(v, func(in *installation) {
-		*in = installation{cluster: c, node: name, nodeUID: node.GetUid(), role: req.GetK3S().GetRole(), version: node.GetVersion()}
+		*in = installation{cluster: c, node: name, nodeUID: node.GetUid(), role: want.GetRole(), version: node.GetVersion()}
 	})
 	return nil
 }
 
 func (w *world) initCluster(s *guestStep) error {
 	if !w.cluster.isRegistered(w.systemOf(s.vm).k3s) {
-		w.cluster = &cluster{
-			Cluster: fleettest.NewCluster(), caHash: fmt.Sprintf("%x", sha256.Sum256([]byte(s.vm.UUID))), created: time.Now(), struck: map[string]time.Time{},
-		}
+		w.cluster = newCluster(s.vm)
 	}
 	return w.joinCluster(s)
 }
@@ -218,7 +230,7 @@ func (w *world) joinCluster(s *guestStep) error {
 	case len(c.Members) > 0 && !c.hasQuorum():
 		return errNoQuorum
 	default:
-		if err := w.installK3s(s.vm, s.RunRequest); err != nil {
+		if err := w.installK3s(s.vm, s.GetWant().GetNodeName(), s.GetK3S()); err != nil {
 			return err
 		}
 	}
@@ -243,6 +255,11 @@ func (w *world) restartK3s(s *guestStep) error {
 		}
 	})
 	return nil
+}
+
+func (w *world) takeOverK3s(s *guestStep) error {
+	w.changeK3s(s.vm, func(in *installation) { in.isForeign = false })
+	return w.restartK3s(s)
 }
 
 func (w *world) haltK3s(s *guestStep) error {
@@ -307,6 +324,9 @@ func (w *world) takeSnapshot(s *guestStep) error {
 	}
 
 	s.learned.Snapshot = snap
+	if !w.askedForRestore {
+		w.cluster.newestSnapshot = snap.GetName()
+	}
 	all := must(folder.List())
 	for _, old := range all[min(len(all), int(s.GetKeepSnapshots())):] {
 		check(folder.Delete(old.GetName(), old.GetSha256()))
@@ -324,6 +344,9 @@ func (w *world) probeK3s(v *memorytest.VM, asksCluster bool) *homelabv1.K3SLook 
 	}
 	if in.isServer() {
 		look.Datastore = homelabv1.Datastore_DATASTORE_ETCD
+	}
+	if in.cluster != nil && generationOf(v) == "0" {
+		look.Installation = in.describe()
 	}
 	if !asksCluster || !in.isServer() || !in.isActive() {
 		return look

@@ -29,7 +29,7 @@ func drawHistory(seed uint64) history {
 
 	var possible, chosen []kind
 	for _, k := range kinds {
-		if len(k.targets(h.start)) > 0 {
+		if len(k.targets(h.start)) > 0 && !k.isScripted {
 			possible = append(possible, slices.Repeat([]kind{k}, max(1, weights[k.name]))...)
 		}
 	}

@@ -23,6 +23,8 @@ type kind struct {
 	targets func(start) []string
 	// lasts says that it has a duration.
 	lasts bool
+	// isScripted keeps it out of random histories.
+	isScripted bool
 	// begin starts it, with the world's mutex held.
 	begin func(*world, event)
 }
@@ -59,9 +61,10 @@ func guestsWhere(matches func(start, *entry) bool) func(start) []string {
 
 var (
 	anyGuest      = guestsWhere(func(start, *entry) bool { return true })
-	createdGuest  = guestsWhere(func(_ start, e *entry) bool { return !e.isAdopted })
+	createdGuest  = guestsWhere(func(_ start, e *entry) bool { return !e.isAdopted() })
 	movableGuest  = guestsWhere(func(s start, _ *entry) bool { return s.hosts != oneHost })
 	guestWithData = guestsWhere(func(_ start, e *entry) bool { return e.mount != "" })
+	spareServer   = guestsWhere(func(s start, e *entry) bool { return e.role == server && s.servers > 1 && !e.isAdopted() })
 	// spareNode leaves out the only server, which cannot leave its cluster.
 	spareNode = guestsWhere(func(s start, e *entry) bool { return e.role == worker || (e.role == server && s.servers > 1) })
 )
@@ -95,15 +98,21 @@ var commandKinds = []kind{
 	typing("restart", "guests restart", "--yes", anyGuest),
 	typing("undo", "guests undo", "--yes", createdGuest),
 	typing("backup", "backup create", "", anyGuest),
-	typing("test", "volumes test", "", guestWithData),
+	typing("test", "volumes test", "--yes", guestWithData),
 	typing("snapshot", "k3s snapshot", inMainSpec, withK3s),
 	typing("defrag", "k3s defrag", "--yes "+inMainSpec, withK3s),
 	typing("rejoin", "k3s rejoin", "--yes", spareNode),
+	typing("rewind-claim", "volumes restore", claim+" --yes "+inMainSpec, withK3s),
+	typing("undo-rewind", "volumes restore", claim+" --undo --yes "+inMainSpec, withK3s),
 	typing("delete-orphans", "orphans", "--delete --yes", noTarget),
 	typing("prune-images", "images prune", "--yes "+inMainSpec, noTarget),
 	typing("fetch-images", "images fetch", inMainSpec, noTarget),
 
 	{name: "recreate", commands: []string{"guests recreate"}, targets: createdGuest, begin: (*world).recreate},
+	{name: "delete", commands: []string{"guests delete"}, targets: spareServer, begin: (*world).deleteServer},
+	{name: "take-over", targets: withK3s, begin: func(w *world, _ event) { w.typef("%s --take-over %s", w.applyLine(mainSpec), mainSpec) }},
+	// A snapshot of the model has no content, so a restore is right only directly after that snapshot.
+	{name: "restore-cluster", commands: []string{"k3s restore"}, targets: withK3s, isScripted: true, begin: (*world).restoreSnapshot},
 	{name: "update", commands: []string{"update"}, targets: anyGuest, begin: (*world).updateGuest},
 	{name: "update-hosts", commands: []string{"update"}, targets: noTarget, begin: (*world).updateHosts},
 	{name: "reboot", commands: []string{"hosts reboot"}, targets: start.hostNames, begin: func(w *world, e event) {
@@ -125,6 +134,11 @@ var faultKinds = []kind{
 	{name: "crash", targets: anyGuest, begin: (*world).crashGuest},
 	{name: "kill-controller", targets: noTarget, lasts: true, begin: (*world).killController},
 	{name: "stop-agent", targets: start.hostNames, lasts: true, begin: (*world).interruptAgent},
+	{name: "agent-stalls", targets: start.hostNames, begin: (*world).stallAgent},
+	{name: "guest-stalls", targets: anyGuest, begin: onCurrentVM((*world).stallGuest)},
+	{name: "reply-lost", targets: noTarget, begin: (*world).loseReplies},
+	{name: "client-lost", targets: noTarget, begin: (*world).loseClients},
+	{name: "step-fails", targets: noTarget, lasts: true, begin: (*world).failNextStep},
 	{name: "power-cut", targets: start.hostNames, lasts: true, begin: (*world).cutPower},
 	{name: "host-dies", commands: []string{"hosts remove"}, targets: func(s start) []string { return s.hostNames()[1:] }, lasts: true, begin: (*world).loseHost},
 	{name: "nas-off", targets: noTarget, lasts: true, begin: func(w *world, e event) { w.breakNAS(e, memorytest.NASOff) }},
@@ -225,6 +239,23 @@ func (w *world) recreate(e event) {
 		w.hlctl(fmt.Sprintf("guests recreate %s --yes --destroy %[1]s", e.target))
 		w.withLock(func() { guest.recreations-- })
 	}()
+}
+
+// deleteServer leaves the entry in the Spec, so that the next apply creates the guest again.
+func (w *world) deleteServer(e event) {
+	if v, found := w.findCurrentVM(e.target); found && w.clusterSurvivesLossOf(v.VM) {
+		w.oracle.Excuse(e.target, oracle.NoRollback)
+		w.typef("guests delete %s --yes --destroy %[1]s", e.target)
+	}
+}
+
+func (w *world) restoreSnapshot(event) {
+	w.askedForRestore = true
+	go w.hlctl(w.restoreLine())
+}
+
+func (w *world) restoreLine() string {
+	return fmt.Sprintf("k3s restore %s --yes --confirm %s %s", w.cluster.newestSnapshot, mainSpec, inMainSpec)
 }
 
 func (w *world) offerKernel(name string) {

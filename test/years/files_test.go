@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/homeiac/homelab/agent/driver/memorytest"
@@ -16,6 +17,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/sys/sleep"
 	"github.com/homeiac/homelab/internal/xslices"
+	"github.com/homeiac/homelab/test/years/oracle"
 )
 
 const (
@@ -45,12 +47,15 @@ func (w *world) probeDataDisk(v *memorytest.VM, look *homelabv1.GuestLook) {
 	}
 
 	look.K3S.System.Disks = []string{dataSlot}
+	if w.setAside != nil && data.Includes(w.setAside.disk) {
+		look.SetAside = []*homelabv1.SetAsideFiles{proto.CloneOf(w.setAside.record)}
+	}
 	if e.hasUnnamedDisk && e.recreations > 0 { // the user has unmounted it, because homelab refuses if a mount would not return
 		return
 	}
 
 	look.K3S.System.Mounts = []*homelabv1.DiskMount{{Slot: dataSlot, Path: e.mount, Supported: true, InFstab: true}}
-	if !e.isAdopted && !e.hasUnnamedDisk {
+	if !e.isAdopted() && !e.hasUnnamedDisk {
 		look.Mounts = []*homelabv1.Mount{{Slot: dataSlot, Path: e.mount, Mounted: true}}
 	}
 
@@ -138,6 +143,7 @@ func (s service) CompareFolder(_ context.Context, req *agentv1.CompareFolderRequ
 
 // CopyFiles tests whole volumes, or copies single files, or all that a folder may lack.
 func (s service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentService_CopyFilesServer) error {
+	defer s.w.beginLongCall()()
 	ctx, end := context.WithCancel(stream.Context())
 	defer end()
 	files, err := s.readArchive(ctx, req)
@@ -152,8 +158,9 @@ func (s service) CopyFiles(req *agentv1.CopyFilesRequest, stream agentv1.AgentSe
 	}
 
 	for _, t := range targets {
-		wanted := xslices.Filter(files, func(file int) bool { return t.GetAddition() != nil || fileName(file) == path.Base(t.GetPath()) })
-		if len(wanted) == 0 && t.GetAddition() == nil {
+		isFile := t.GetAddition() == nil && t.GetPath() != ""
+		wanted := xslices.Filter(files, func(file int) bool { return !isFile || fileName(file) == path.Base(t.GetPath()) })
+		if len(wanted) == 0 && isFile {
 			return errdefs.Errorf(errdefs.ErrNotFound, "the backup does not have %s", t.GetName())
 		}
 
@@ -200,22 +207,55 @@ func (s service) EndCopy(_ context.Context, req *agentv1.EndCopyRequest) (*agent
 	return &agentv1.EndCopyResponse{}, nil
 }
 
+// setAside is what the restore of a whole claim has replaced.
+type setAside struct {
+	record *homelabv1.SetAsideFiles
+	files  []int
+	disk   *oracle.Write // directly after the restore
+}
+
 func (w *world) swapFiles(s *guestStep) error {
+	if s.GetStep().GetFiles().GetUndo() {
+		if !w.setAside.record.GetUndone() {
+			w.setAside.record.Undone = true
+			w.writeFiles(s.vm, w.setAside.files)
+		}
+		return nil
+	}
+
 	for _, t := range s.GetStep().GetFiles().GetTargets() {
 		copies := xslices.Filter(slices.Collect(maps.Values(w.staged)), func(c stagedCopy) bool { return c.entry == t.GetEntry() })
-		if len(copies) == 0 {
+		switch {
+		case len(copies) == 0:
 			return errdefs.Errorf(errdefs.ErrNotFound, "the copy of %s is gone", t.GetName())
-		}
-
-		var added []int
-		for _, c := range copies {
-			added = append(added, xslices.Without(c.files, w.dataOf(s.vm).HasFile)...)
-		}
-		if len(added) > 0 {
-			w.writeFiles(s.vm, append(w.filesOf(s.vm), slices.Compact(slices.Sorted(slices.Values(added)))...))
+		case t.GetAddition() == nil && t.GetPath() == "":
+			w.replaceFiles(s.vm, t, copies[0])
+		default:
+			w.addMissingFiles(s.vm, copies)
 		}
 	}
 	return nil
+}
+
+func (w *world) replaceFiles(v *memorytest.VM, t *homelabv1.RestoreTarget, with stagedCopy) {
+	entry := path.Join(t.GetMount(), ".hl-restore", t.GetEntry())
+	if w.setAside != nil && w.setAside.record.GetEntry() == entry { // the step is repeated
+		return
+	}
+
+	replaced := w.filesOf(v)
+	w.writeFiles(v, with.files)
+	w.setAside = &setAside{record: &homelabv1.SetAsideFiles{Entry: entry, Target: t.GetVolume(), Files: entry + "/replaced"}, files: replaced, disk: w.dataOf(v)}
+}
+
+func (w *world) addMissingFiles(v *memorytest.VM, copies []stagedCopy) {
+	var added []int
+	for _, c := range copies {
+		added = append(added, xslices.Without(c.files, w.dataOf(v).HasFile)...)
+	}
+	if len(added) > 0 {
+		w.writeFiles(v, append(w.filesOf(v), slices.Compact(slices.Sorted(slices.Values(added)))...))
+	}
 }
 
 // restoreFolder asks for all files that the folder of a deleted file lacks.

@@ -2,6 +2,7 @@ package years
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"time"
 
@@ -34,6 +35,8 @@ func (g *guests) findBootedVM(want *homelabv1.GuestWant) (*memorytest.VM, error)
 		return nil, errdefs.Errorf(errdefs.ErrRefused, "VM %d is another one", id.GetVmid())
 	case !isUp(v):
 		return nil, errdefs.Errorf(errdefs.ErrUnavailable, "guest %s does not answer", id.GetGuest())
+	case !g.w.answers(v):
+		return nil, errdefs.Unknownf("ssh: timeout")
 	}
 	return v, nil
 }
@@ -106,6 +109,7 @@ var stepModels = map[homelabv1.Action]stepModel{
 	homelabv1.Action_ACTION_RESTORE:  {takes: k3sStartTime, changes: true, do: (*world).restoreCluster},
 	homelabv1.Action_ACTION_UPDATE:   {takes: callTime, settles: k3sStartTime, changes: true, do: (*world).restartK3s},
 	homelabv1.Action_ACTION_RESTART:  {takes: callTime, settles: k3sStartTime, changes: true, do: (*world).restartK3s},
+	homelabv1.Action_ACTION_TAKEOVER: {takes: callTime, settles: k3sStartTime, changes: true, do: (*world).takeOverK3s},
 	homelabv1.Action_ACTION_HALT:     {takes: callTime, changes: true, do: (*world).haltK3s},
 	homelabv1.Action_ACTION_CLEAN:    {takes: callTime, changes: true, do: (*world).cleanK3s},
 	homelabv1.Action_ACTION_LEAVE:    {takes: callTime, changes: true, do: (*world).removeNode},
@@ -137,13 +141,17 @@ var stepModels = map[homelabv1.Action]stepModel{
 	homelabv1.Action_ACTION_DOWNLOAD: {}, homelabv1.Action_ACTION_HOST_DOWNLOAD: {}, homelabv1.Action_ACTION_HOST_REMOVE_KERNELS: {},
 	homelabv1.Action_ACTION_LABEL: {}, homelabv1.Action_ACTION_MOUNT: {}, homelabv1.Action_ACTION_REMOVE_KERNELS: {},
 	homelabv1.Action_ACTION_SETTLE: {}, homelabv1.Action_ACTION_SOAK: {}, homelabv1.Action_ACTION_VERIFY: {},
-	homelabv1.Action_ACTION_VERIFY_CLUSTER: {},
+	homelabv1.Action_ACTION_REPLACE_PODS: {}, homelabv1.Action_ACTION_VERIFY_CLUSTER: {},
 }
 
 // WrapStep leaves the steps on VMs, images and archives to the agent.
 func (g *guests) WrapStep(own step.Handler) step.Handler {
 	return func(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 		s := req.GetStep()
+		if g.w.holds(func() bool { return g.w.takeFailure(s) }) {
+			return nil, errors.New("exit status 255")
+		}
+
 		model, isModelled := stepModels[s.GetAction()]
 		switch {
 		case s.GetAction() == homelabv1.Action_ACTION_SNAPSHOT && len(req.GetImagePeers()) > 0: // a copy from another host
@@ -296,6 +304,12 @@ func (s service) Inspect(_ context.Context, req *agentv1.InspectRequest) (*agent
 			packages = s.w.systemOf(v).kernels.packages()
 		}
 		resp.Guests[want.GetIdentity().GetGuest()] = packages
+	}
+	resp.K3S = map[int32]*homelabv1.K3SLook{}
+	for _, vmid := range req.GetK3SVmids() {
+		if v := s.host.VMs[vmid]; v != nil && s.w.answers(v) {
+			resp.K3S[vmid] = s.w.probeK3s(v, false)
+		}
 	}
 	if !req.GetHost() {
 		return resp, nil

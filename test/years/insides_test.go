@@ -24,7 +24,11 @@ type insides struct {
 	// owners has the guest of each VM, by its uuid.
 	owners map[string]*entry
 	// staged has the copies of restores of files, by their entries and calls.
-	staged  map[string]stagedCopy
+	staged map[string]stagedCopy
+	// setAside has the last restore that has replaced the claim's files; nil for none.
+	setAside *setAside
+	// stalled has the time at which each VM has last begun to stall.
+	stalled map[*memorytest.VM]time.Time
 	cluster *cluster // nil before the first one
 	sshd    sshd
 }
@@ -61,7 +65,8 @@ func (k kernels) packages() *homelabv1.Packages {
 
 func (w *world) initInsides() {
 	w.insides = insides{
-		systems: map[string]system{}, writes: map[string]*oracle.Write{}, owners: map[string]*entry{}, staged: map[string]stagedCopy{}, sshd: newSSHD(),
+		systems: map[string]system{}, writes: map[string]*oracle.Write{}, owners: map[string]*entry{}, staged: map[string]stagedCopy{},
+		stalled: map[*memorytest.VM]time.Time{}, sshd: newSSHD(),
 	}
 }
 
@@ -158,6 +163,11 @@ func generationOf(v *memorytest.VM) string {
 // isUp reports whether the system in a VM has booted.
 func isUp(v *memorytest.VM) bool {
 	return v.State == memorytest.Running && time.Since(v.Started) >= bootTime && v.Disks[systemSlot] != nil
+}
+
+// answers reports whether the system in a VM has booted, and does not stall.
+func (w *world) answers(v *memorytest.VM) bool {
+	return isUp(v) && time.Since(w.stalled[v]) >= stallTime
 }
 
 // placedVM is a VM with its host.

@@ -28,12 +28,12 @@ var omittedCommands = map[string][]string{
 		"dashboard revoke", "notify add", "notify remove", "notify test", "token create", "token revoke",
 		"trust add", "trust renew", "trust revoke", "trust rotate-ca", "trust rotate-gossip",
 	},
-	"it sends the same requests as the other commands":                 {"dashboard"},
-	"it needs real pods, and touches only VMs of its own":              {"selftest"},
-	"the user gives up the guests, so no promise about them remains":   {"destroy", "guests delete"},
-	"it goes back to the content of a snapshot, which the model lacks": {"k3s restore", "k3s snapshot rm"},
-	"it runs the steps of the event new-k3s":                           {"k3s upgrade"},
-	"it is part of a history's start":                                  {"guests adopt"},
+	"it sends the same requests as the other commands":               {"dashboard"},
+	"it needs real pods, and touches only VMs of its own":            {"selftest"},
+	"the user gives up the guests, so no promise about them remains": {"destroy"},
+	"no promise concerns a snapshot that the user deletes":           {"k3s snapshot rm"},
+	"it runs the steps of the event new-k3s":                         {"k3s upgrade"},
+	"it is part of a history's start":                                {"guests adopt"},
 }
 
 func TestEachCommandThatChangesSomethingIsAnEventOrHasAReason(t *testing.T) {

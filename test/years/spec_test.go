@@ -14,10 +14,9 @@ const (
 	mainSpec  = "home"
 	otherSpec = "staging"
 
-	dataSlot    = "scsi1"
-	systemSlot  = "scsi0"
-	k3sStorage  = "/var/lib/rancher/k3s/storage"
-	adoptedVMID = 117
+	dataSlot   = "scsi1"
+	systemSlot = "scsi0"
+	k3sStorage = "/var/lib/rancher/k3s/storage"
 
 	// jobTime is the default of backups.schedule.
 	jobTime      = 2 * time.Hour
@@ -49,12 +48,17 @@ type entry struct {
 	// mount is where the data disk is mounted; empty for a guest without one.
 	mount     string
 	memoryGiB int
-	isAdopted bool
+	// ownVMID is the VMID of a VM that the owner has created, and that homelab adopts; zero for any other guest.
+	ownVMID int32
 	// hasUnnamedDisk says that the Spec lacks the data disk.
 	hasUnnamedDisk bool
 	// recreations counts the commands that recreate the guest now.
 	recreations int
 }
+
+func (e *entry) isAdopted() bool { return e.ownVMID != 0 }
+
+func (e *entry) ownMAC() string { return fmt.Sprintf("BC:24:11:00:01:%02d", e.ownVMID%100) }
 
 // hostNames returns the hosts. The first one runs the controller.
 func (s start) hostNames() []string {
@@ -83,7 +87,7 @@ func (s start) entries() []*entry {
 		all = append(all, &entry{name: fmt.Sprint("server-", i+1), host: hosts[i%len(hosts)], role: server})
 	}
 	if s.has(adoptedVM) {
-		all = append(all, &entry{name: "media", host: hosts[0], mount: "/srv", isAdopted: true})
+		all = append(all, &entry{name: "media", host: hosts[0], mount: "/srv", ownVMID: 117})
 	}
 	if s.has(secondSpec) {
 		all = append(all, &entry{name: "notes", spec: otherSpec, host: last, mount: "/srv", hasUnnamedDisk: s.has(unnamedDisks)})
@@ -94,6 +98,9 @@ func (s start) entries() []*entry {
 		e.memoryGiB = 2
 		if e.spec == "" {
 			e.spec = mainSpec
+		}
+		if e.role != plain && s.has(foreignCluster) {
+			e.ownVMID = int32(120 + i)
 		}
 	}
 	return all
@@ -107,15 +114,22 @@ func (s start) specNames() []string {
 }
 
 func (e *entry) String() string {
-	keys := []string{"host: " + e.host, fmt.Sprintf("memory: %dGiB", e.memoryGiB), fmt.Sprintf("networks: [{network: lan, ip: %s/24}]", e.address)}
+	keys := []string{"host: " + e.host, fmt.Sprintf("memory: %dGiB", e.memoryGiB)}
+	nic := fmt.Sprintf("network: lan, ip: %s/24", e.address)
 	if e.role != plain {
 		keys = append(keys, fmt.Sprintf("k3s: {role: %s}", e.role))
 	}
+	if e.role != plain && e.isAdopted() {
+		keys = append(keys, fmt.Sprint("vmid: ", e.ownVMID))
+		nic += fmt.Sprintf(", mac: %q", e.ownMAC())
+	}
+	keys = append(keys, "networks: [{"+nic+"}]")
 
 	switch {
-	case e.isAdopted:
+	case e.mount == "", e.hasUnnamedDisk:
+	case e.isAdopted():
 		keys = append(keys, "dataDisks: [{slot: scsi1, size: 32GiB}]")
-	case e.mount != "" && !e.hasUnnamedDisk:
+	default:
 		keys = append(keys, fmt.Sprintf("dataDisks: [{slot: scsi1, size: 32GiB, mount: %s}]", e.mount))
 	}
 	return fmt.Sprintf("  %s: {%s}\n", e.name, strings.Join(keys, ", "))

@@ -75,7 +75,7 @@ func (g *guests) Dial(ctx context.Context, _, address string) (net.Conn, error) 
 	g.w.withLock(func() {
 		for _, h := range slices.Concat(g.w.hosts, []*host{g.host}) {
 			for _, v := range h.SortedVMs() {
-				if e := g.w.entryOf(v); e != nil && e.address == ip && isUp(v) {
+				if e := g.w.entryOf(v); e != nil && e.address == ip && g.w.answers(v) {
 					found = v
 				}
 			}
@@ -108,11 +108,15 @@ func (w *world) runScript(v *memorytest.VM, script string) (output string, err e
 		return "", errdefs.Errorf(errdefs.ErrUnavailable, "the guest does not answer")
 	}
 
+	if !w.answers(v) {
+		return "", errdefs.Unknownf("ssh: timeout")
+	}
+
 	s := w.systemOf(v)
 	switch {
 	case strings.Contains(script, "cat /proc/sys/kernel/hostname /etc/machine-id"):
 		return e.name + "\n" + s.machineID + "\n", nil
-	case strings.Contains(script, "/etc/ssh/ssh_host_*_key.pub") && e.isAdopted:
+	case strings.Contains(script, "/etc/ssh/ssh_host_*_key.pub") && generationOf(v) == "0":
 		return fmt.Sprintf("%s\n%s\nhostname: %s\n", s.machineID, w.sshd.publicKey(), e.name), nil
 	case strings.Contains(script, "/etc/ssh/ssh_host_*_key.pub"):
 		return fmt.Sprintf("%s\n%s\nhostname: %s\ninstance-id: %s\n", s.machineID, w.sshd.publicKey(), e.name, s.instanceID), nil

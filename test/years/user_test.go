@@ -12,7 +12,6 @@ import (
 
 	"github.com/homeiac/homelab/agent/driver/memorytest"
 	"github.com/homeiac/homelab/cli"
-	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/test/years/oracle"
 )
 
@@ -26,7 +25,8 @@ type user struct {
 	// commands are those that run.
 	commands []*command
 	// askedForReboot is when the user last typed a command that reboots a host.
-	askedForReboot time.Time
+	askedForReboot  time.Time
+	askedForRestore bool
 	// givenUp has the VMs that the user destroys because homelab has said so.
 	givenUp     map[*memorytest.VM]bool
 	hasLostHost bool
@@ -73,7 +73,12 @@ func (w *world) hlctl(line string) outcome {
 	defer cancel()
 	running := &command{line, cancel}
 	shown := strings.ReplaceAll(line, w.Dir+"/", "")
+	firstOfEvent := 0
 	w.withLock(func() {
+		if _, isLater := w.result.Exits[w.result.Events]; !isLater {
+			firstOfEvent = w.result.Events
+			w.result.Exits[firstOfEvent] = -1
+		}
 		w.commands = append(w.commands, running)
 		w.typed = time.Now()
 		w.disturbed = w.typed
@@ -88,6 +93,7 @@ func (w *world) hlctl(line string) outcome {
 
 	defer w.lock()()
 	w.commands = slices.DeleteFunc(w.commands, func(other *command) bool { return other == running })
+	w.result.Exits[firstOfEvent] = code
 	w.notef("exit %d of hlctl %s", code, shown)
 	if w.Verbose {
 		for text := range strings.Lines(output) {
@@ -147,66 +153,6 @@ func (w *world) runDoctor() {
 	}
 }
 
-// setUp boots the hosts, and builds the guests. It waits.
-func (w *world) setUp() {
-	w.withLock(func() {
-		for _, h := range w.hosts {
-			w.powerOn(h)
-		}
-		w.createOwnVM()
-	})
-	time.Sleep(15 * time.Minute)
-
-	mustSucceed := func(ended outcome) {
-		if ended.code != 0 {
-			panic("the setup has failed:\n" + ended.output)
-		}
-	}
-	if w.start.has(adoptedVM) {
-		var file string
-		w.withLock(func() { file = w.writeSpec(mainSpec) })
-		mustSucceed(w.hlctl(fmt.Sprint("guests adopt media --yes --vmid ", adoptedVMID, " -f ", file)))
-	}
-	for _, spec := range w.start.specNames() {
-		mustSucceed(w.apply(spec))
-	}
-
-	w.withLock(func() {
-		w.addUnnamedDisks()
-		if w.cluster != nil {
-			w.cluster.claimCreated = time.Now()
-		}
-	})
-}
-
-// addUnnamedDisks adds the disks that no Spec names, and fills them.
-func (w *world) addUnnamedDisks() {
-	for _, v := range w.fleetVMs() {
-		if e := w.entryOf(v.VM); e != nil && e.hasUnnamedDisk {
-			check(v.host.SetVM(v.VM, map[string]string{dataSlot: "local:32"}))
-			w.addFile(v.VM)
-		}
-	}
-}
-
-// createOwnVM creates and starts the VM that homelab will adopt.
-func (w *world) createOwnVM() {
-	e := w.findEntry("media")
-	if e == nil {
-		return
-	}
-
-	const gib = 1 << 30
-	h := w.findHost(e.host)
-	v := must(h.CreateVM(adoptedVMID, "0c5a1c9e-5b0a-4a51-9d8e-000000000117", &homelabv1.Hardware{
-		Name: e.name, Cpus: 2, MemoryBytes: 2 * gib, Onboot: true,
-		SystemDisk: &homelabv1.Disk{Slot: systemSlot, Storage: "local", SizeBytes: 10 * gib},
-		DataDisks:  []*homelabv1.Disk{{Slot: dataSlot, Storage: "local", SizeBytes: 32 * gib}},
-		Nics:       []*homelabv1.Nic{{Bridge: "vmbr0", Mac: "BC:24:11:00:01:17", Address: e.address + "/24", Gateway: subnet + "254"}},
-	}))
-	check(h.StartVM(v))
-}
-
 // awaitCalm waits until no fault, command or copy is in progress. A job that takes more than a day runs without a break, so the
 // owner stops it.
 func (w *world) awaitCalm() {
@@ -229,11 +175,12 @@ func (w *world) putRight() {
 	w.awaitCalm()
 	time.Sleep(2 * oracle.RunsWithin)
 	w.awaitCalm()
+	w.withLock(func() { w.result.Machines = w.describeMachines() })
 	w.resume()
 
 	for try := 1; ; try++ {
 		output, succeeded := w.applyAll()
-		if (succeeded && w.holds(w.allGuestsRun)) || try == 3 {
+		if (succeeded && w.holds(w.allGuestsWork)) || try == 3 {
 			break
 		}
 
@@ -242,7 +189,13 @@ func (w *world) putRight() {
 		w.awaitCalm()
 	}
 
-	w.withLock(func() { w.judgeGuests(oracle.ComesBack) })
+	time.Sleep(bootTime + k3sStartTime)
+	w.withLock(func() {
+		w.judgeGuests(oracle.ComesBack)
+		if !w.allGuestsWork() {
+			w.breakPromise(oracle.ComesBack, fmt.Sprintf("a node is not in service: %+v", w.describeMachines()))
+		}
+	})
 	for _, e := range w.entries {
 		w.undoWipe(e)
 		w.restoreDeletedFile(e)
@@ -351,6 +304,10 @@ func (w *world) listFixes(output string) (lines []string) {
 		case !givesUp.MatchString(fix):
 			lines = append(lines, fix+" --yes")
 		}
+	}
+
+	if w.askedForRestore && strings.Contains(output, "hlctl k3s restore") {
+		lines = append(lines, w.restoreLine())
 	}
 
 	named := map[string]string{}

@@ -19,6 +19,9 @@ type watchman struct {
 	disturbed time.Time
 	// interrupted is when a fault last ended, the user last pressed Ctrl-C, or a VM was last lost.
 	interrupted time.Time
+	// failsNextStep is true from the event step-fails until a host agent gets a step.
+	failsNextStep bool
+	longCalls     int
 	// isQuiet is true on the quiet days at the end.
 	isQuiet bool
 }
@@ -248,7 +251,7 @@ func (w *world) expectRepair(v placedVM) {
 	switch {
 	case !w.start.has(autoHeal):
 		w.oracle.Excuse(e.name, oracle.HealOff)
-	case e.isAdopted:
+	case e.isAdopted() && e.role == plain:
 		w.oracle.Excuse(e.name, oracle.ReportPolicy)
 	case w.awaitsApply[e.spec]:
 		w.oracle.Excuse(e.name, oracle.Recovered)

@@ -18,7 +18,7 @@ var (
 	Recovered    = Exception{"guide/recovery.md", "Apply the file of each Spec. Until then, automatic repair is suspended"}
 	LeftoverLock = Exception{"reference/outages.md", "An interrupted Proxmox task can leave its lock on a VM, and homelab does not remove such a lock."}
 	NoRollback   = Exception{"reference/runs.md",
-		"A change cannot be rolled back once a node has left the cluster, its disks were moved or destroyed, or a restore has stopped k3s."}
+		"A change cannot be rolled back once a node has left the cluster, its disks were moved, their destruction has begun, or a restore has stopped k3s."}
 )
 
 // These exceptions limit the other promises.

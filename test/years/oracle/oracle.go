@@ -22,7 +22,8 @@ const (
 	KeepsRunning Promise = "keeps-running"
 	// QuickRepair says that a crashed guest runs after five minutes, whatever the NAS does.
 	QuickRepair Promise = "quick-repair"
-	// ComesBack says that three applies, with the fixes that they print, bring back every guest after the faults.
+	// ComesBack says that three applies, with the fixes that they print, bring back every guest after the faults, and put every
+	// node into service.
 	ComesBack Promise = "comes-back"
 	// GreenDoctor says that each guest has an archive of the last three days while doctor passes.
 	GreenDoctor Promise = "green-doctor"
