@@ -342,6 +342,10 @@ func (w *world) probeK3s(v *memorytest.VM, asksCluster bool) *homelabv1.K3SLook 
 		ServerActive: factOf(in.isActive() && in.isServer()), AgentActive: factOf(in.isActive() && !in.isServer()),
 		ServerData: factOf(in.isServer()), AgentData: factOf(in.cluster != nil),
 	}
+	if in.isDisabled { // as the agent judges an inactive unit
+		look.ServerActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
+		look.AgentActive.Cause = homelabv1.Cause_CAUSE_K3S_DEAD
+	}
 	if in.isServer() {
 		look.Datastore = homelabv1.Datastore_DATASTORE_ETCD
 	}

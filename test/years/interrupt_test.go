@@ -133,6 +133,8 @@ func playInterrupted(t *testing.T, h history, change int, with interruption, und
 		t.Errorf("%vexit code %d, and the fault has changed the result (-undisturbed +interrupted):\n%s", h, r.Exits[command], diff)
 	case r.Exits[command] == 0 && !isDone:
 		t.Errorf("%vexit code 0, but the work is not done (-undisturbed +interrupted):\n%s", h, diff)
+	case slices.ContainsFunc(r.Machines, func(m machine) bool { return m.Runs && m.Host != "" && !m.IsInJob }):
+		t.Errorf("%va guest runs without a backup job: %+v", h, r.Machines)
 	case slices.ContainsFunc(r.Machines, isLeftCordoned):
 		t.Errorf("%va node stays cordoned: %+v", h, r.Machines)
 	}

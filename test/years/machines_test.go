@@ -4,12 +4,13 @@ import (
 	"slices"
 
 	"github.com/homeiac/homelab/agent/driver/memorytest"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 )
 
 // machine is what a command may change of a guest or a host.
 type machine struct {
 	Name, Host, Generation string
-	Runs                   bool
+	Runs, IsInJob          bool
 	MemoryBytes            int64
 	Kernel                 int
 	// Files and Archives count those of a guest.
@@ -40,6 +41,7 @@ func (w *world) describeGuest(e *entry) machine {
 		Name: e.name, Host: v.host.Name, Generation: generationOf(v.VM), Runs: v.State == memorytest.Running, MemoryBytes: v.Hardware.GetMemoryBytes(),
 		Kernel: s.kernels.running, Files: len(w.filesOf(v.VM)), K3sVersion: s.k3s.version, IsForeign: s.k3s.isForeign,
 	}
+	m.IsInJob = slices.ContainsFunc(v.host.Jobs(), func(j *homelabv1.BackupJob) bool { return slices.Contains(j.GetVmids(), v.VMID) })
 	for _, a := range w.site.NAS.Archives {
 		if w.entryOf(a.VM) == e {
 			m.Archives++

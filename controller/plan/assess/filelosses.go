@@ -10,7 +10,6 @@ import (
 
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
-	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
 	"github.com/homeiac/homelab/internal/present/words"
 	"github.com/homeiac/homelab/internal/pve/diskslot"
@@ -46,7 +45,7 @@ func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
 
 // withUnseenDisks adds the data disks that only the history knows while a guest cannot be probed. The reboot of its host ends no loss.
 func (st *State) withUnseenDisks(g *Guest, data []*homelabv1.VolumeStatus, history records.BackupHistory) []*homelabv1.VolumeStatus {
-	if fact.IsYes(g.Probe.GetSsh()) || g.hasLostVM() {
+	if g.System() != nil || g.hasLostVM() {
 		return data
 	}
 

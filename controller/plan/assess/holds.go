@@ -144,7 +144,7 @@ func (st *State) archivesWithLostFiles(g *Guest) (volids []string) {
 func (st *State) mayHaveUnknownLoss(g *Guest, a *homelabv1.Archive) bool {
 	history := st.Desired.BackupHistories[g.UUID]
 	isObserved := g.Host != nil && g.Host.Obs != nil && g.VM != nil && whyUnlisted(st, g.Host.Name, g.VMID) == ""
-	if !isObserved || (history.HasLosses() && g.Probe == nil) {
+	if !isObserved || (history.HasLosses() && g.System() == nil) {
 		return true
 	}
 

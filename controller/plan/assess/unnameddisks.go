@@ -27,6 +27,15 @@ func (ds Disks) IsTagged(slot string) bool {
 	return len(ds.g.Placeholders) == 1 && slices.Contains(ds.g.Placeholders[0].VM.GetTags(), diskslot.ReturnTag(slot))
 }
 
+// TaggedElsewhere returns the slots of the returning disks in the guest's other placeholder VMs, such as one on its former host.
+func (ds Disks) TaggedElsewhere() (slots []string) {
+	for _, at := range ds.g.OtherPlaceholders {
+		isTagged := func(slot string) bool { return slices.Contains(at.VM.GetTags(), diskslot.ReturnTag(slot)) }
+		slots = append(slots, xslices.Filter(SlotsOf(disksOf(at.VM)), isTagged)...)
+	}
+	return slots
+}
+
 // SystemSlot returns the slot of the VM's system disk. It returns "" for an adopted VM that does not show which disk that is.
 func (ds Disks) SystemSlot() string {
 	if !ds.g.Adopted() {

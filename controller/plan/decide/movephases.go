@@ -144,7 +144,8 @@ func retireCopy(p *planner, g *assess.Guest) blocker.Reason {
 // retireOutdatedCopies retires the copies of the moves that have gone back.
 func retireOutdatedCopies(p *planner) {
 	for _, g := range p.guests {
-		if restored := p.CopyOf(g); restored == nil || !p.Fleet.IsMoveCopy(restored.VM) || g.VM == nil || g.Blocked.Blocks() {
+		awaitsRestore := wantsArchive(p, g) && !g.Record.HasCopyOfThisStop() // the original was lost later
+		if restored := p.CopyOf(g); restored == nil || !p.Fleet.IsMoveCopy(restored.VM) || (g.VM == nil && !awaitsRestore) || g.Blocked.Blocks() {
 			continue
 		}
 		if reason := retireCopy(p, g); reason.Blocks() {

@@ -44,6 +44,7 @@ func returnToService(p *planner, op assess.Operation) {
 		}
 	}
 	returnGuests(p, down)
+	returnToBackupJobs(p, down)
 
 	for _, g := range owed {
 		switch {
@@ -52,6 +53,19 @@ func returnToService(p *planner, op assess.Operation) {
 			uncordonLeftover(p, g, Uncordon)
 		case g.Record.Cordoned && (p.Node(g) == nil || p.HasOwnCordon(g)):
 			p.block(g, Uncordon, blocker.Skipped("the node stays cordoned until it is Ready"))
+		}
+	}
+}
+
+// returnToBackupJobs lists the guests of an interrupted move in their jobs. A move takes a VM out of its job before it retires that VM.
+func returnToBackupJobs(p *planner, guests []*assess.Guest) {
+	for _, j := range p.BackupJobs(assess.Outlook{}) {
+		isLeftOut := func(g *assess.Guest) bool {
+			wasMoving := g.Record.Move.ID != "" || g.HasJustMoved()
+			return wasMoving && slices.Contains(j.Guests, g) && !slices.Contains(j.Present.GetVmids(), g.VMID)
+		}
+		if slices.ContainsFunc(guests, isLeftOut) {
+			keepBackupJob(p, j, nil)
 		}
 	}
 }
