@@ -150,6 +150,7 @@ func bootGrace(st *State, g *Guest) (why string, until time.Time) {
 		return "its host has just booted", h.BootGraceEnd(st.Now)
 	case fact.IsYes(h.Obs.GetShuttingDown()):
 		return "its host is shutting down", time.Time{}
+	case g.IsStoppedInBackup() && !g.WasShutDown(): // the backup of a crashed VM does not start it
 	case len(workingTasks(g.VM)) > 0:
 		return "a task is running: " + workingTasks(g.VM)[0], time.Time{}
 	}
