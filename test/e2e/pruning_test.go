@@ -68,6 +68,10 @@ func TestNightOfPruning(t *testing.T) {
 		n.hlctl("volumes")
 		n.awaitNights(0, 1, 2)
 		n.mustSay(n.hlctl("runs"), 0, "prune archives")
+		n.eventually("the next check ends that warning", func() (bool, string) {
+			out := n.hlctl("status").String()
+			return !strings.Contains(out, "Archives could not be pruned or held"), out
+		})
 	})
 	stage("a manual backup is held without the flag, and doctor has no warning", func() {
 		n.mustSay(n.hlctl("backup", "create", "nobody"), 1, "is not a guest")
