@@ -158,7 +158,19 @@ func TestNothingIsPrunedWhileAVMIsRestored(t *testing.T) {
 	expect.None(t, "notes during a pause", plan.Make(want, seen, w.Now).GetNotes())
 }
 
-func TestNothingIsPrunedWhileAHostOfTheJobLacksItsStorage(t *testing.T) {
+func TestNothingIsPrunedOfAGuestWhoseHostWasRemoved(t *testing.T) {
+	w := newPruningWorldOfTwoHosts(t)
+	p := w.PlanWith(func(want *assess.Desired) {
+		want.Operation = &assess.Operation{Kind: assess.OpPruneArchives}
+		want.Removed = map[string]bool{w.host.Name: true}
+	})
+	for _, s := range p.GetSteps() {
+		expect.None(t, "deleted", s.GetPruning().GetDeletes())
+	}
+}
+
+// newPruningWorldOfTwoHosts has the worker on pve2, with one archive too many.
+func newPruningWorldOfTwoHosts(t *testing.T) jobWorld {
 	world := newQuickStart(t, 2)
 	world.AddBackupStorage()
 	w := jobWorld{applyFirstPlan(t, world), world.Hosts["pve2"]}
@@ -168,10 +180,14 @@ func TestNothingIsPrunedWhileAHostOfTheJobLacksItsStorage(t *testing.T) {
 	w.addNoted(2*day, jobNotes)
 	deleted, _ := w.prune()
 	expect.Equal(t, "archives that are deleted", len(deleted), 1)
+	return w
+}
 
+func TestNothingIsPrunedWhileAHostOfTheJobLacksItsStorage(t *testing.T) {
+	w := newPruningWorldOfTwoHosts(t)
 	other := w.Hosts["pve1"]
 	other.Storages = other.Storages[:len(other.Storages)-1]
-	deleted, _ = w.prune()
+	deleted, _ := w.prune()
 	expect.None(t, "deleted", deleted)
 }
 

@@ -227,6 +227,7 @@ var (
 	// namesOldVM matches the advice to get rid of a VM that a removed host has started again.
 	namesOldVM = regexp.MustCompile(`must\s+not\s+run|other\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
+	setsK3s    = regexp.MustCompile(`set\s+k3s\.version\s+to\s+v1\.35\.(\d+)`)
 	unlocks    = regexp.MustCompile(`on\s+(pve\d):\s+qm\s+unlock\s+(\d+)`)
 	// choosesCopy matches the advice to restore one of two copies by hand.
 	choosesCopy = regexp.MustCompile(`(?s)two\s+copies\s.*?on\s+(pve\d):\s+qmrestore\s+(\S+)\s+(\d+)`)
@@ -251,6 +252,10 @@ func (w *world) followFixes(output string) {
 				w.findEntry(edit[1]).host = edit[2]
 			}
 		})
+	}
+
+	if edit := setsK3s.FindStringSubmatch(output); edit != nil {
+		w.withLock(func() { w.k3sPatch = must(strconv.Atoi(edit[1])) })
 	}
 
 	var typed []string

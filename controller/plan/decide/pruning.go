@@ -89,7 +89,8 @@ func addDeletions(p *planner, req *assess.PruningRequest, all prunings, needsRoo
 			}
 			surplus := slices.Concat(own.Surplus(p.Now.Location(), j.RecordedRetention(), j.Retention()), own.Stale)
 			mayShowLoss := slices.Contains(req.Uncounted, own.Guest.UUID) || own.Listed.After(req.Listed)
-			if len(surplus) == 0 || mayShowLoss || own.Host.Blocked.Blocks() {
+			isGivenUp := own.Guest.Lost != nil || (own.Guest.Host != nil && own.Guest.Host.Removed) // its host may go on backing it up
+			if len(surplus) == 0 || mayShowLoss || isGivenUp || own.Host.Blocked.Blocks() {
 				continue
 			}
 
