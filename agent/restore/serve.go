@@ -80,6 +80,9 @@ func runWithDisk(ctx context.Context, shell Shell, disk savedDisk, script string
 	}()
 
 	res, err := serveDisk(bufio.NewReader(requests), answers, disk)
+	if err == nil && res.Exit != 0 && ctx.Err() != nil { // the script has failed because its connection was cut
+		err = errNoResult
+	}
 	answers.Close()
 	requests.Close()
 	if err != nil && !errors.Is(err, errNoResult) {
