@@ -237,6 +237,8 @@ var (
 // followFixes types the fixes in an output, but none that gives up data which a disk or an archive has. It waits.
 func (w *world) followFixes(output string) {
 	if namesOldVM.MatchString(output) {
+		w.withLock(w.stopJobsOfRemovedHosts)
+		time.Sleep(time.Minute)
 		w.withLock(w.destroyOldVMs)
 		time.Sleep(time.Minute)
 	}
@@ -279,6 +281,15 @@ func (w *world) followFixesOnHosts(output string) {
 	if fix := choosesCopy.FindStringSubmatch(output); fix != nil {
 		guest := w.entryOf(w.findArchive(fix[2]).VM)
 		w.findHost(fix[1]).RestoreVM(w.oracle.FindNewestArchive(guest.name), int32(must(strconv.Atoi(fix[3]))))
+	}
+}
+
+// stopJobsOfRemovedHosts unlocks the VMs there.
+func (w *world) stopJobsOfRemovedHosts() {
+	for _, h := range w.hosts {
+		if h.isRemoved {
+			h.StopJobs()
+		}
 	}
 }
 
