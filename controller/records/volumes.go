@@ -13,6 +13,8 @@ type Volumes struct {
 	All    []Volume  `json:"all,omitempty"`
 	// Deleted were on a guest's disk until Kubernetes no longer listed them, newest first. A restore may bring them back.
 	Deleted []Volume `json:"deleted,omitempty"`
+	// DataDisks stand for the data disks that have no persistent volume. They remember the backups of these disks.
+	DataDisks []Volume `json:"dataDisks,omitempty"`
 }
 
 // Volume is a persistent volume, with what was seen of its folder.

@@ -56,6 +56,7 @@ func judgeVolumes(st *State) judgedVolumes {
 	for i := range located.All {
 		j.existing = append(j.existing, judgeVolume(st, &located.All[i]))
 	}
+	j.records.DataDisks = recordDataDisks(st, j.existing)
 
 	withoutFiles := 0
 	for _, v := range located.Deleted {
