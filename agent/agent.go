@@ -11,7 +11,6 @@ import (
 	"log/slog"
 	"net"
 	"strconv"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -121,13 +120,7 @@ func (a *Agent) Run(ctx context.Context) (err error) {
 		}
 		return nil
 	})
-	g.Go(func() error {
-		// Wait for the driver before serving, or an early call would report the host as broken.
-		launch, cancel := context.WithTimeout(ctx, time.Second)
-		defer cancel()
-		_ = proc.WaitUp(launch) // if the driver does not start, observations report that
-		return server.Run(base)
-	})
+	g.Go(func() error { return server.Run(base) })
 
 	g.Go(func() error { return service.updater.Watch(ctx) })
 	g.Go(func() error { return service.health.Watch(ctx) })

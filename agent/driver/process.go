@@ -42,8 +42,8 @@ type Config struct {
 	Log *slog.Logger
 }
 
-// Process is a Driver in a separate process, which is restarted when it exits. Calls return Unavailable while it is
-// down, or if it dies during the call. Call Run once to start it.
+// Process is a Driver in a separate process, which is restarted when it exits. Calls wait for the result of the first launch.
+// After that, they return Unavailable while it is down, or if it dies during the call. Call Run once to start it.
 type Process struct {
 	client // its calls, over Invoke and NewStream
 	config Config
@@ -54,7 +54,8 @@ type Process struct {
 	changed chan struct{} // closed and replaced at every change of current
 	pid     int           // of the driver that runs; 0 while it is down
 
-	shuttingDown chan struct{} // closed by End
+	launched     <-chan struct{} // closed when the first launch has succeeded or failed
+	shuttingDown chan struct{}   // closed by End
 	shutdownOnce sync.Once
 }
 
@@ -66,6 +67,7 @@ func New(c Config) *Process {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	p := &Process{config: c, down: "not started yet", changed: make(chan struct{}), shuttingDown: make(chan struct{})}
+	p.launched = p.changed
 	p.service = driverv1.NewDriverServiceClient(p)
 	return p
 }
@@ -230,9 +232,19 @@ func (p *Process) currentConnection() (*connection, error) {
 	return p.current, nil
 }
 
+// awaitConnection returns the connection for a call. It waits for the first launch, because a driver that is still starting on a
+// slow host is not broken.
+func (p *Process) awaitConnection(ctx context.Context) (*connection, error) {
+	select {
+	case <-p.launched:
+	case <-ctx.Done():
+	}
+	return p.currentConnection()
+}
+
 // Invoke implements grpc.ClientConnInterface over the driver that runs now.
 func (p *Process) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	c, err := p.currentConnection()
+	c, err := p.awaitConnection(ctx)
 	if err != nil {
 		return err
 	}
@@ -241,7 +253,7 @@ func (p *Process) Invoke(ctx context.Context, method string, args, reply any, op
 
 // NewStream implements grpc.ClientConnInterface over the driver that runs now.
 func (p *Process) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	c, err := p.currentConnection()
+	c, err := p.awaitConnection(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -84,6 +84,14 @@ func (s *scriptedDriver) Start(ctx context.Context, _ *driverv1.StartRequest, re
 
 func startSupervised(t *testing.T, log *slog.Logger) (*driver.Process, string) {
 	t.Helper()
+	p, dir := launchSupervised(t, log)
+	waitUntilUp(t, p)
+	return p, dir
+}
+
+// launchSupervised returns before the driver is up.
+func launchSupervised(t *testing.T, log *slog.Logger) (*driver.Process, string) {
+	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +107,6 @@ func startSupervised(t *testing.T, log *slog.Logger) (*driver.Process, string) {
 			t.Error(err)
 		}
 	})
-	waitUntilUp(t, p)
 	return p, dir
 }
 
@@ -195,18 +202,21 @@ func TestCancellationReachesDriver(t *testing.T) {
 	})
 }
 
+func TestCallWaitsForTheFirstLaunch(t *testing.T) {
+	p, _ := launchSupervised(t, nil)
+	if _, err := p.Observe(t.Context(), false); err != nil {
+		t.Errorf("a call during the launch: %v", err)
+	}
+}
+
 func TestLaunchFailureIsUnavailableWithCause(t *testing.T) {
 	p := driver.New(driver.Config{Command: []string{"/nowhere/driver"}})
-	if _, err := p.Observe(t.Context(), false); !errors.Is(err, errdefs.ErrUnavailable) {
-		t.Errorf("before Run: %v", err)
-	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx) }()
-	eventually(t, "the reason is known", func() bool {
-		_, err := p.Observe(t.Context(), false)
-		return errors.Is(err, errdefs.ErrUnavailable) && strings.Contains(err.Error(), "/nowhere/driver")
-	})
+	if _, err := p.Observe(t.Context(), false); !errors.Is(err, errdefs.ErrUnavailable) || !strings.Contains(err.Error(), "/nowhere/driver") {
+		t.Errorf("the first call: got %v, want Unavailable with the driver's path", err)
+	}
 	cancel()
 	if err := <-ended; err != nil {
 		t.Error(err)
