@@ -186,7 +186,26 @@ func (l *Lab) faultAgentStart(target string, values []string) error {
 	if err := l.checkHostRunning(target, values); err != nil {
 		return err
 	}
-	return l.startAgent(target)
+	if _, runs := l.agentProcess(target); runs {
+		return nil
+	}
+
+	before := l.countAgentStarts(target)
+	if err := l.startAgent(target); err != nil {
+		return err
+	}
+
+	// systemctl start returns when the agent is ready, or has failed.
+	return await(time.Minute, "the agent of "+target+" to be ready", func() bool {
+		_, runs := l.agentProcess(target)
+		return !runs || l.countAgentStarts(target) > before
+	})
+}
+
+// countAgentStarts returns how often the agent of a host has logged that it is ready.
+func (l *Lab) countAgentStarts(host string) int {
+	log, _ := os.ReadFile(l.path("log", "agent-"+host+".log")) // an agent that never ran has no log
+	return strings.Count(string(log), " msg=ready ")
 }
 
 // checkHostRunning checks that target is a host that is switched on.

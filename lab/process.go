@@ -94,7 +94,12 @@ func (l *Lab) startDaemonWith(with inherited, name, program string, args ...stri
 	}
 	// Reaped in the background: a lab in the foreground must not collect zombies.
 	go func() { _ = cmd.Wait() }()
-	return nil
+
+	// Start returns before the kernel has set the arguments, by which listProcesses finds the daemon.
+	return await(time.Minute, program+" to start", func() bool {
+		cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", cmd.Process.Pid))
+		return err != nil || len(cmdline) > 0
+	})
 }
 
 // agentProcess returns the running agent of a host, if any. Its driver plugin is

@@ -168,6 +168,7 @@ func TestMonitoringReportsACrashAndItsRepair(t *testing.T) {
 	password := rand.Text()
 	l.configure("controller", "controller-1", fmt.Sprintf(`notify: {urls: ["ntfy://homelab:%s@%s/my-topic?scheme=http"]}`, password, receiver.Listener.Addr()))
 	jobs := l.enableScraping()
+	l.awaitOnline(l.hostNames()...)
 
 	l.mustApply(l.spec, 0)
 
