@@ -513,3 +513,23 @@ func TestStepWithoutAListOfLossesDestroysNothing(t *testing.T) {
 	expect.Error(t, err, errdefs.ErrRefused, "data that the plan did not list: volume local:201/vm-201-disk-0.raw")
 	expect.Equal(t, "the VM exists", w.vm(201) != nil, true)
 }
+
+func TestVMDoesNotStartWithItsHostWhileItsDisksAreAway(t *testing.T) {
+	w := newDataWorld(t)
+	w.setVM(201, "onboot", "1")
+
+	for _, tc := range []struct {
+		action homelabv1.Action
+		onboot bool
+	}{{detachStep, false}, {attachStep, true}} {
+		req := w.recreateRequest(tc.action)
+		req.Want.Identity = w.want().GetIdentity()
+		req.Step.Onboot = new(tc.onboot)
+		if _, err := w.runStep(req); err != nil {
+			t.Fatalf("%s: %v", tc.action, err)
+		}
+		if got := w.vm(201).GetOnboot(); got != tc.onboot {
+			t.Errorf("onboot after %s = %t, want %t", tc.action, got, tc.onboot)
+		}
+	}
+}

@@ -161,6 +161,9 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		if err := s.tagUnnamedDisks(ctx, req, p.placeholder, e); err != nil {
 			return nil, err
 		}
+		if err := s.setOnboot(ctx, req, p.vm, e); err != nil {
+			return nil, err
+		}
 		if err := s.moveDisks(ctx, req.GetWant().GetIdentity(), req.GetHolder(), disks, false, e); err != nil {
 			return nil, err
 		}
@@ -215,6 +218,21 @@ func (s *placeholders) tagUnnamedDisks(ctx context.Context, req *agentv1.RunRequ
 		return fmt.Errorf("placeholder VM %d: %w", req.GetHolder().GetVmid(), err)
 	}
 	return nil
+}
+
+// setOnboot sets whether the guest's VM starts with its host, if the step says so. A VM must not start without its data disks. The
+// setting is off only while the placeholder VM exists, so that the step which removes that VM can always restore the setting.
+func (s *placeholders) setOnboot(ctx context.Context, req *agentv1.RunRequest, vm *homelabv1.VirtualMachine, e step.Emit) error {
+	onboot := req.GetStep().Onboot
+	if onboot == nil || *onboot == vm.GetOnboot() {
+		return nil
+	}
+
+	request := &driverv1.UpdateRequest{
+		Identity: req.GetWant().GetIdentity(), Hardware: &homelabv1.Hardware{Onboot: *onboot}, Settings: []string{"onboot"}, Deadline: step.Remaining(ctx),
+	}
+	_, err := step.ChangeVM(ctx, s.driver.Update, request, e)
+	return err
 }
 
 // setBackup includes a VM's system disk in backups, or excludes it, as want says. A failure is only a remark for the
@@ -374,6 +392,9 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 		}
 	}
 
+	if err := s.setOnboot(ctx, req, p.vm, e); err != nil {
+		return nil, err
+	}
 	removed, left, err := s.removePlaceholder(ctx, req, p, e)
 	if err != nil {
 		return nil, err

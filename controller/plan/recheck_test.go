@@ -542,3 +542,22 @@ func TestMissingCorosyncAffectsOnlyItsHost(t *testing.T) {
 		}
 	}
 }
+
+func TestOnbootIsOffUntilTheDataDisksAreBack(t *testing.T) {
+	for _, failing := range []homelabv1.Action{homelabv1.Action_ACTION_DESTROY, homelabv1.Action_ACTION_ATTACH} {
+		w := threeServers(t)
+		startsWithHost := func() bool { return w.Hosts["pve2"].VMs[w.Records["k3s-2"].VMID].OnBoot }
+		w.RunOperationWith(assess.Operation{Kind: assess.OpRecreate, Guest: "k3s-2"}, func(s *homelabv1.Step) plantest.Outcome {
+			if s.GetAction() == failing {
+				return plantest.Fails
+			}
+			return plantest.Succeeds
+		})
+		expect.Equal(t, "onboot after a failed "+failing.String(), startsWithHost(), false)
+
+		p := w.Plan()
+		expect.Absent(t, render(p), "change/pve2/k3s-2")
+		mustApply(t, w, p)
+		expect.Equal(t, "onboot after the next apply", startsWithHost(), true)
+	}
+}

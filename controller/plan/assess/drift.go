@@ -78,6 +78,10 @@ func (dr Drift) differencesTo(have *homelabv1.Hardware) []*homelabv1.Change {
 	if err != nil {
 		return nil // the host lacks a storage or bridge, which another note reports
 	}
+	if dr.g.Disks().AreAway() { // the step that returns the disks sets onboot
+		want.Onboot = want.GetOnboot() && have.GetOnboot()
+	}
+
 	all := change.Diff(change.KeepManual(want, have, dr.g.Record.LastApplied()), have)
 	return slices.DeleteFunc(all, func(c *homelabv1.Change) bool {
 		return setting.Parse(c).RemovesDataDisk() && dr.g.Disks().ForeignAt(c.GetSetting()) != nil

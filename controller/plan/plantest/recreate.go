@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/homeiac/homelab/controller/plan/assess"
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -340,12 +342,23 @@ func (w *World) detachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) err
 		h.VMs[placeholder.VMID] = placeholder
 	}
 
+	if s.Onboot != nil {
+		vm.setOnboot(s.GetOnboot())
+	}
 	w.moveDisks(vm, placeholder, s.GetSlots(), how)
 	w.checkData(s)
 	if how == Killed {
 		return errStep
 	}
 	return nil
+}
+
+func (vm *VM) setOnboot(on bool) {
+	vm.OnBoot = on
+	if vm.Hardware != nil {
+		vm.Hardware = proto.CloneOf(vm.Hardware)
+		vm.Hardware.Onboot = on
+	}
 }
 
 // moveDisks moves disks between VMs. A killed step moves only the first.
@@ -393,6 +406,9 @@ func (w *World) attachDisks(h *Host, s *homelabv1.Step, vm *VM, how Outcome) err
 		w.moveDisks(placeholder, vm, s.GetSlots(), how)
 		if how == Killed {
 			return errStep
+		}
+		if s.Onboot != nil {
+			vm.setOnboot(s.GetOnboot())
 		}
 		if len(placeholder.DataDisks)+len(placeholder.Unused) == 0 {
 			delete(h.VMs, placeholder.VMID)

@@ -194,6 +194,7 @@ func (w *World) createVM(h *Host, s *homelabv1.Step, how Outcome) error {
 	if there == nil {
 		w.checkNewVM(h, s)
 		there = w.newVM(g, r)
+		there.setOnboot(g.OnBoot && len(s.GetSlots()) == 0)
 		if s.GetClone() == homelabv1.CloneKind_CLONE_KIND_LINKED {
 			there.Base = s.GetTemplateVmid()
 		}

@@ -29,7 +29,9 @@ func destroyGuest(c *chain) {
 	})
 	if slots := g.Disks().Outgoing(); len(slots) > 0 {
 		reason := fmt.Sprintf("the data disks (%s) are retained in VM %d", strings.Join(slots, ", "), d.Placeholder.VMID)
-		moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Placeholder, slots, reason).UnnamedSlots = g.Disks().Unnamed()
+		detach := moveDisks(c, homelabv1.Action_ACTION_DETACH, d.Placeholder, slots, reason)
+		detach.UnnamedSlots = g.Disks().Unnamed()
+		detach.Onboot = new(false)
 	}
 
 	s := c.addStep(homelabv1.Action_ACTION_DESTROY, destroyReason(c))

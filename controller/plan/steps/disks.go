@@ -30,7 +30,11 @@ func returnDisks(c *chain) {
 	if len(r.Slots) == 0 {
 		reason = fmt.Sprintf("placeholder VM %d is empty", r.Placeholder.VMID)
 	}
-	moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Placeholder, r.Slots, reason)
+	attach := moveDisks(c, homelabv1.Action_ACTION_ATTACH, r.Placeholder, r.Slots, reason)
+	if g := c.guest; g.Want.OnBoot && !g.Record.Move.OnbootOff {
+		attach.Onboot = new(true)
+	}
+
 	if len(r.Growth) > 0 {
 		c.addStep(homelabv1.Action_ACTION_CHANGE, decide.ChangeTexts(r.Growth)).Changes = r.Growth
 	}

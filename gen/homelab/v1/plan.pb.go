@@ -922,7 +922,8 @@ type Step struct {
 	EarlierVmRestore *VmRestore `protobuf:"bytes,1051,opt,name=earlier_vm_restore,json=earlierVmRestore,proto3" json:"earlier_vm_restore,omitempty"`
 	// For the backup and the restore of a move, the tag in the notes of the archive.
 	MoveTag string `protobuf:"bytes,1060,opt,name=move_tag,json=moveTag,proto3" json:"move_tag,omitempty"`
-	// For the stop of a move, its retirement, and the adoption that ends it: whether the VM starts with its host afterwards.
+	// Whether the VM starts with its host afterwards: for the stop of a move, its retirement, and the adoption that ends it,
+	// and for the steps that take the data disks from a VM and return them.
 	Onboot *bool `protobuf:"varint,1061,opt,name=onboot,proto3,oneof" json:"onboot,omitempty"`
 	// For a backup, whether the archive gets Proxmox's protection, because somebody else prunes its storage.
 	ProtectsArchive bool `protobuf:"varint,1160,opt,name=protects_archive,json=protectsArchive,proto3" json:"protects_archive,omitempty"`
