@@ -50,6 +50,8 @@ type entry struct {
 	memoryGiB int
 	// ownVMID is the VMID of a VM that the owner has created, and that homelab adopts; zero for any other guest.
 	ownVMID int32
+	// vmid is the VMID in the Spec; zero if homelab chooses one.
+	vmid int32
 	// hasUnnamedDisk says that the Spec lacks the data disk.
 	hasUnnamedDisk bool
 	// recreations counts the commands that recreate the guest now.
@@ -101,6 +103,7 @@ func (s start) entries() []*entry {
 		}
 		if e.role != plain && s.has(foreignCluster) {
 			e.ownVMID = int32(120 + i)
+			e.vmid = e.ownVMID
 		}
 	}
 	return all
@@ -119,8 +122,8 @@ func (e *entry) String() string {
 	if e.role != plain {
 		keys = append(keys, fmt.Sprintf("k3s: {role: %s}", e.role))
 	}
-	if e.role != plain && e.isAdopted() {
-		keys = append(keys, fmt.Sprint("vmid: ", e.ownVMID))
+	if e.vmid != 0 {
+		keys = append(keys, fmt.Sprint("vmid: ", e.vmid))
 		nic += fmt.Sprintf(", mac: %q", e.ownMAC())
 	}
 	keys = append(keys, "networks: [{"+nic+"}]")

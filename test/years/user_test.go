@@ -228,6 +228,7 @@ var (
 	namesOldVM = regexp.MustCompile(`must\s+not\s+run|other\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
 	setsK3s    = regexp.MustCompile(`set\s+k3s\.version\s+to\s+v1\.35\.(\d+)`)
+	setsVMID   = regexp.MustCompile(`set\s+guests\.(\S+)\.vmid\s+to\s+a\s+free`)
 	unlocks    = regexp.MustCompile(`on\s+(pve\d):\s+qm\s+unlock\s+(\d+)`)
 	// choosesCopy matches the advice to restore one of two copies by hand.
 	choosesCopy = regexp.MustCompile(`(?s)two\s+copies\s.*?on\s+(pve\d):\s+qmrestore\s+(\S+)\s+(\d+)`)
@@ -254,6 +255,10 @@ func (w *world) followFixes(output string) {
 				w.findEntry(edit[1]).host = edit[2]
 			}
 		})
+	}
+
+	for _, edit := range setsVMID.FindAllStringSubmatch(output, -1) {
+		w.withLock(func() { w.findEntry(edit[1]).vmid += 10 })
 	}
 
 	if edit := setsK3s.FindStringSubmatch(output); edit != nil {

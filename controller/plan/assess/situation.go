@@ -7,6 +7,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/mark"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -240,7 +241,11 @@ func (st *State) CheckConflict(g *Guest) blocker.Reason {
 		return blocker.Refused(fmt.Sprintf("VM %d on %s is %s, which is no longer in the Spec", vm.GetVmid(), g.Host.Name, p.Guest)).With(RenameOrDeleteFixes(g.Name, p.Guest)...)
 	}
 	if p.Guest != "" {
-		return blocker.Refused(fmt.Sprintf("VM %d%s on %s is another guest of homelab: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.Guest)).With(otherVMID("the VM is not changed;"))
+		what := "another guest of homelab: " + p.Guest
+		if guest, ok := mark.GuestOfRetired(p.Guest); ok {
+			what = "the retired VM of " + guest
+		}
+		return blocker.Refused(fmt.Sprintf("VM %d%s on %s is %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, what)).With(otherVMID("the VM is not changed;"))
 	}
 	return blocker.Refused(fmt.Sprintf("VM %d%s on %s is not a guest of this fleet: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNotOurs())).With(
 		remediation.Adopt.To("the VM is not changed; to manage it", g.Name, "-f", st.File()), otherVMID("otherwise"))
