@@ -533,3 +533,19 @@ func TestVMDoesNotStartWithItsHostWhileItsDisksAreAway(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedDetachKeepsOnbootOnlyIfNoDiskHasLeft(t *testing.T) {
+	for refused, onboot := range map[string]bool{"scsi1": true, "scsi2": false} {
+		w := newDataWorld(t)
+		w.setVM(201, "onboot", "1")
+		w.setVM(201, "scsi2", "local:20")
+		w.driver.refusedSlot = refused
+		req := w.recreateRequest(detachStep)
+		req.DataDisks = append(req.DataDisks, &homelabv1.Disk{Slot: "scsi2", Storage: "local"})
+		req.Step.Onboot = new(false)
+
+		_, err := w.runStep(req)
+		expect.ErrorOf(t, "detach", err, errdefs.ErrRefused, refused)
+		expect.Equal(t, "onboot after the refusal of "+refused, w.vm(201).GetOnboot(), onboot)
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/homeiac/homelab/agent/driver/memorytest"
 	driverv1 "github.com/homeiac/homelab/gen/homelab/driver/v1"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/errdefs"
 )
 
 // recordingDriver is the driver in memory, with a record of what the agent has asked of it.
@@ -24,6 +25,8 @@ type recordingDriver struct {
 	// checked is the last request of CheckDestroy. destroyErr replaces its result if it is set.
 	checked    *driverv1.CheckDestroyRequest
 	destroyErr error
+	// refusedSlot is the slot whose disk MoveDisk refuses to move.
+	refusedSlot string
 }
 
 func (d *recordingDriver) recordChange(c memorytest.Change) {
@@ -48,6 +51,13 @@ func (d *recordingDriver) CheckDestroy(ctx context.Context, req *driverv1.CheckD
 		return d.destroyErr
 	}
 	return d.Full.CheckDestroy(ctx, req)
+}
+
+func (d *recordingDriver) MoveDisk(ctx context.Context, req *driverv1.MoveDiskRequest, report driver.Report) (*homelabv1.VirtualMachine, error) {
+	if req.GetSlot() == d.refusedSlot {
+		return nil, errdefs.Errorf(errdefs.ErrRefused, "the volume no longer exists")
+	}
+	return d.Full.MoveDisk(ctx, req, report)
 }
 
 // change runs f with the mutex of Proxmox in memory.

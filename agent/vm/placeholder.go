@@ -161,10 +161,7 @@ func (s *placeholders) detach(ctx context.Context, req *agentv1.RunRequest, e st
 		if err := s.tagUnnamedDisks(ctx, req, p.placeholder, e); err != nil {
 			return nil, err
 		}
-		if err := s.setOnboot(ctx, req, p.vm, e); err != nil {
-			return nil, err
-		}
-		if err := s.moveDisks(ctx, req.GetWant().GetIdentity(), req.GetHolder(), disks, false, e); err != nil {
+		if err := s.takeDisks(ctx, req, p.vm, disks, e); err != nil {
 			return nil, err
 		}
 	}
@@ -220,10 +217,28 @@ func (s *placeholders) tagUnnamedDisks(ctx context.Context, req *agentv1.RunRequ
 	return nil
 }
 
-// setOnboot sets whether the guest's VM starts with its host, if the step says so. A VM must not start without its data disks. The
+// takeDisks moves disks from the guest's VM to the placeholder VM. A VM must not start with its host while a data disk is away. The
 // setting is off only while the placeholder VM exists, so that the step which removes that VM can always restore the setting.
-func (s *placeholders) setOnboot(ctx context.Context, req *agentv1.RunRequest, vm *homelabv1.VirtualMachine, e step.Emit) error {
-	onboot := req.GetStep().Onboot
+func (s *placeholders) takeDisks(ctx context.Context, req *agentv1.RunRequest, vm *homelabv1.VirtualMachine, disks []*homelabv1.Disk, e step.Emit) error {
+	if err := s.setOnboot(ctx, req, vm, req.GetStep().Onboot, e); err != nil {
+		return err
+	}
+	moveErr := s.moveDisks(ctx, req.GetWant().GetIdentity(), req.GetHolder(), disks, false, e)
+	if !errors.Is(moveErr, errdefs.ErrRefused) {
+		return moveErr
+	}
+
+	// If Proxmox has refused the first disk, the VM stays as it was.
+	now, _, err := s.readPair(ctx, req)
+	hasLeft := func(d *homelabv1.Disk) bool { return volumeInSlot(now.vm, d.GetSlot()) == "" }
+	if err != nil || slices.ContainsFunc(req.GetDataDisks(), hasLeft) {
+		return moveErr
+	}
+	return errors.Join(moveErr, s.setOnboot(ctx, req, now.vm, new(vm.GetOnboot()), e))
+}
+
+// setOnboot sets whether the guest's VM starts with its host, unless onboot is nil.
+func (s *placeholders) setOnboot(ctx context.Context, req *agentv1.RunRequest, vm *homelabv1.VirtualMachine, onboot *bool, e step.Emit) error {
 	if onboot == nil || *onboot == vm.GetOnboot() {
 		return nil
 	}
@@ -392,7 +407,7 @@ func (s *placeholders) attach(ctx context.Context, req *agentv1.RunRequest, e st
 		}
 	}
 
-	if err := s.setOnboot(ctx, req, p.vm, e); err != nil {
+	if err := s.setOnboot(ctx, req, p.vm, req.GetStep().Onboot, e); err != nil {
 		return nil, err
 	}
 	removed, left, err := s.removePlaceholder(ctx, req, p, e)
