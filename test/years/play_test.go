@@ -105,7 +105,7 @@ func play(h history, o options) (r result) {
 	cmd.Env = []string{
 		playVariable + "=" + string(must(json.Marshal(order{h.String(), o, *profileFlag}))),
 		"TMPDIR=" + dir, "HOME=" + dir, "TZ=UTC", "GOMAXPROCS=1", "GOGC=off", "GOMEMLIMIT=256MiB", "GORACE=halt_on_error=1",
-		"GODEBUG=tlsmlkem=0,tlssecpmlkem=0,gcshrinkstackoff=1", // these only save time
+		"GODEBUG=tlsmlkem=0,tlsdemote256ecc=0,gcshrinkstackoff=1", // these only save time
 	}
 
 	output, err := cmd.CombinedOutput()
