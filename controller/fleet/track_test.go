@@ -7,6 +7,7 @@ import (
 
 	"github.com/homeiac/homelab/controller/fleettest"
 	"github.com/homeiac/homelab/controller/plan/assess"
+	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/store"
 )
@@ -84,6 +85,20 @@ func TestLastReportedStateInAnEventLog(t *testing.T) {
 	} {
 		if got := lastReported(c.story); got != c.want {
 			t.Errorf("%s: %+v, want %+v", c.name, got, c.want)
+		}
+	}
+}
+
+func TestFirstHealthOfAnAdoptedNodeStoresItsMembership(t *testing.T) {
+	f := &Fleet{Now: func() time.Time { return fleettest.Noon }}
+	for hasLeft, stored := range map[bool]records.Guest{false: {UUID: "u"}, true: {UUID: "u", ReadyAt: fleettest.Noon}} {
+		var w State
+		w.Guests = map[string]records.Guest{"k3s-1": {UUID: "u", Joined: true}}
+		if err := f.markHealthy(&w, "k3s-1", time.Time{})(&stored); err != nil {
+			t.Fatal(err)
+		}
+		if stored.Joined == hasLeft {
+			t.Errorf("after the node has left: %t, joined = %t", hasLeft, stored.Joined)
 		}
 	}
 }
