@@ -84,7 +84,7 @@ func TestFlagIsSetOnlyWhereOthersPruneAndClearedOnlyIfItIsOurs(t *testing.T) {
 func TestArchivesOfAStaleCopyPushNothingOut(t *testing.T) {
 	w := newPruningWorld(t)
 	var archives []*homelabv1.Archive
-	for age, generation := range []string{"old", "old", "", "live", "old"} {
+	for age, generation := range []string{"old", "", "live", "live", "old"} { // a copy may have no vmgenid
 		archives = append(archives, w.addNoted(time.Duration(age)*day, jobNotes))
 		archives[age].Vmgenid = generation
 	}

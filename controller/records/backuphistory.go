@@ -35,6 +35,9 @@ type Generation struct {
 
 // WithID returns the generation after an observation.
 func (g Generation) WithID(id string, now time.Time) Generation {
+	if id == "" { // the VM has none, so a later value begins when it is seen
+		return Generation{}
+	}
 	if id == g.ID || (g.ID == "" && !g.Seen.IsZero()) {
 		g.ID = id
 		return g

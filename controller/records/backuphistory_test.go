@@ -21,3 +21,11 @@ func TestRestoredVMCountsFromTheStartOfItsRestore(t *testing.T) {
 		}
 	}
 }
+
+func TestGenerationOfAVMWithoutVmgenidBeginsWhenItGetsOne(t *testing.T) {
+	later := noon.Add(24 * time.Hour)
+	got := Generation{}.AfterRestore(noon).WithID("", noon).WithID("added", later)
+	if want := (Generation{ID: "added", Seen: later}); got != want {
+		t.Errorf("generation = %+v, want %+v", got, want)
+	}
+}

@@ -2,6 +2,7 @@ package drivertest
 
 import (
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -17,6 +18,7 @@ var archiveContracts = []contract{
 	{"an archive lacks the disks that are excluded from backups", backUpWithoutDisk},
 	{"an archive is deleted only after its protection has ended", deleteArchive},
 	{"a restored VM has its identity and its disks, and is stopped", restoreLostVM},
+	{"a restored VM has a vmgenid, even if its archive has none", restoreWithoutGenerationID},
 	{"an archive is restored under another VMID", restoreUnderOtherVMID},
 	{"a restore keeps no VM of another identity, and replaces no VM", restoreRefused},
 	{"a discarded restore leaves nothing, and spares a complete VM", discardRestore},
@@ -167,6 +169,19 @@ func restoreLostVM(c *caller) {
 	vm = c.must(c.stop(Identity(vmid)))
 	wantEqual(c, "last stop after a start and a stop", vm.GetLastStop().GetType(), "qmstop")
 	wantEqual(c, "has a last restore", vm.GetLastRestore() != nil, true)
+}
+
+func restoreWithoutGenerationID(c *caller) {
+	c.must(c.create(vmid))
+	c.w.RemoveGenerationID(vmid)
+	c.must(c.backUp(Identity(vmid)))
+	a := wantArchives(c, 1)[0]
+	wantEqual(c, "vmgenid of the archive", a.GetVmgenid(), "")
+	c.must(c.destroyVM(Identity(vmid)))
+
+	c.must(c.restore(a, Identity(vmid)))
+	_, vm := c.observeOne()
+	wantEqual(c, "has a vmgenid", vm.GetVmgenid() != "", runtime.GOARCH == "amd64")
 }
 
 func restoreUnderOtherVMID(c *caller) {

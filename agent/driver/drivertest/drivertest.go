@@ -49,6 +49,8 @@ type World struct {
 	Lock func(vmid int32) (unlock func())
 	// Protect switches the VM's protection on.
 	Protect func(vmid int32)
+	// RemoveGenerationID takes the vmgenid from a stopped VM. Old VMs have none.
+	RemoveGenerationID func(vmid int32)
 	// Pause pauses a running VM.
 	Pause func(vmid int32)
 	// Snapshot takes a snapshot of a stopped VM.

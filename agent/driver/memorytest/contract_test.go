@@ -109,8 +109,9 @@ func (h *host) world() drivertest.World {
 			h.set(vmid, "lock", "backup")
 			return func() { h.set(vmid, "lock", "") }
 		},
-		Protect: func(vmid int32) { h.set(vmid, "protection", "1") },
-		Pause:   func(vmid int32) { h.change(func() { h.check(h.PauseVM(h.VMs[vmid])) }) },
+		RemoveGenerationID: func(vmid int32) { h.set(vmid, "vmgenid", "") },
+		Protect:            func(vmid int32) { h.set(vmid, "protection", "1") },
+		Pause:              func(vmid int32) { h.change(func() { h.check(h.PauseVM(h.VMs[vmid])) }) },
 		Snapshot: func(vmid int32, name string) {
 			h.change(func() { h.WriteConfig(vmid, h.VMs[vmid].Config()+"\n["+name+"]\nmemory: 256\n") })
 		},

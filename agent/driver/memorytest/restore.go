@@ -37,11 +37,16 @@ func (d *hostDriver) RestoreArchive(ctx context.Context, req *driverv1.RestoreAr
 		}
 
 		v, err := s.host.findVM(vmid)
-		if err != nil || vmconfig.IsRestoredAsPlanned(s.id, []byte(v.text), want) {
+		switch {
+		case err != nil:
 			return err
+		case !vmconfig.IsRestoredAsPlanned(s.id, []byte(v.text), want):
+			refusal := errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid)
+			return errors.Join(refusal, s.destroy(ctx, v, false))
+		case vmconfig.LacksGenerationID(v.config):
+			return s.runSet(ctx, v, new(args.AddGenerationID(vmid)))
 		}
-		refusal := errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid)
-		return errors.Join(refusal, s.destroy(ctx, v, false))
+		return nil
 	})
 }
 
@@ -74,7 +79,9 @@ func (t *task) restore(vmid int32, want *homelabv1.VmRestore) error {
 		volumes[slot].Content = saved.Content
 	}
 	v.config = restoredConfig(a.VM, volumes, want)
-	v.config.Main.Keys["vmgenid"] = h.site.newGenerationID()
+	if v.config.GenerationID() != "" {
+		v.config.Main.Keys["vmgenid"] = h.site.newGenerationID()
+	}
 	v.RestoredFrom = a
 	v.GuestAgent = a.VM.GuestAgent
 	h.saveConfig(v)

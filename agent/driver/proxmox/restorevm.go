@@ -45,7 +45,7 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 	}
 
 	if vmconfig.IsRestoredAsPlanned(s.id, text, want) {
-		return nil
+		return s.addGenerationID(ctx, parse.VM(text))
 	}
 
 	var removeErr error
@@ -54,4 +54,12 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 		removeErr = errors.Join(removeErr, err)
 	}
 	return errors.Join(errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid), removeErr)
+}
+
+func (s *session) addGenerationID(ctx context.Context, restored *parse.Config) error {
+	if !vmconfig.LacksGenerationID(restored) {
+		return nil
+	}
+	_, err := s.d.programs.Run(ctx, args.AddGenerationID(s.id.GetVmid()), nil, s.report)
+	return err
 }

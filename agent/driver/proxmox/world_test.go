@@ -287,8 +287,9 @@ func (h *host) world(d driver.Full, storage string) drivertest.World {
 			h.qm("set", fmt.Sprint(vmid), "--lock", "backup")
 			return func() { h.qm("unlock", fmt.Sprint(vmid)) }
 		},
-		Protect: func(vmid int32) { h.qm("set", fmt.Sprint(vmid), "--protection", "1") },
-		Pause:   func(vmid int32) { h.qm("suspend", fmt.Sprint(vmid)) },
+		RemoveGenerationID: func(vmid int32) { h.qm("set", fmt.Sprint(vmid), "--delete", "vmgenid") },
+		Protect:            func(vmid int32) { h.qm("set", fmt.Sprint(vmid), "--protection", "1") },
+		Pause:              func(vmid int32) { h.qm("suspend", fmt.Sprint(vmid)) },
 		Snapshot: func(vmid int32, name string) {
 			// Raw images cannot have real snapshots.
 			h.write(h.configPath(vmid), h.read(h.configPath(vmid))+"\n["+name+"]\nmemory: 256\nsnaptime: 1795374472\n")

@@ -27,7 +27,7 @@ func (st *State) separateStaleArchives() map[string]records.ArchiveList {
 	byUUID := map[string][]*homelabv1.Archive{}
 	for _, list := range st.Desired.Archives {
 		for _, a := range list.Archives {
-			if a.GetVmgenid() != "" {
+			if a.GetUuid() != "" {
 				byUUID[a.GetUuid()] = append(byUUID[a.GetUuid()], a)
 			}
 		}

@@ -25,6 +25,9 @@ func Restore(vmid int32, r *homelabv1.VmRestore) (Call, error) {
 	return qm(vmid, "create", options...), nil
 }
 
+// AddGenerationID makes Proxmox give a VM a vmgenid.
+func AddGenerationID(vmid int32) Call { return qm(vmid, "set", "--vmgenid", "1") }
+
 // Unprotect turns a VM's protection off.
 func Unprotect(vmid int32) Call { return qm(vmid, "set", "--protection", "0") }
 

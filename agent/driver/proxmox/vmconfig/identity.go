@@ -3,6 +3,7 @@ package vmconfig
 import (
 	"cmp"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -90,6 +91,13 @@ func IsRestoredAsPlanned(id *homelabv1.Identity, text []byte, want *homelabv1.Vm
 	access := parse.HostAccess(string(text), func(d parse.Drive) bool { return d.IsVolume() && parse.Owner(d.Volid) == id.GetVmid() })
 	hasMoreAccess := slices.ContainsFunc(access, func(setting string) bool { return !slices.Contains(want.GetHostAccess(), setting) })
 	return CheckOurs(id, parse.VM(text)) == nil && !hasMoreAccess
+}
+
+// LacksGenerationID reports whether a restored VM needs a vmgenid, without which its backups look like those of its old copy. Proxmox
+// renews the value, but adds none. An owner may have turned the device off, and Proxmox gives it only to x86 VMs.
+func LacksGenerationID(c *parse.Config) bool {
+	arch := c.Main.Keys["arch"]
+	return c.Main.Keys["vmgenid"] == "" && (arch == "x86_64" || (arch == "" && runtime.GOARCH == "amd64"))
 }
 
 // IsPlaceholder reports whether the identity or the mark identifies the VM as a placeholder VM.
