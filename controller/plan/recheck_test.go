@@ -561,3 +561,18 @@ func TestOnbootIsOffUntilTheDataDisksAreBack(t *testing.T) {
 		expect.Equal(t, "onboot after the next apply", startsWithHost(), true)
 	}
 }
+
+func TestApplyUncordonsANodeWhoseMoveIsRefused(t *testing.T) {
+	w := threeServers(t)
+	w.Nodes["k3s-3"].Cordoned = true
+	r := w.Records["k3s-3"]
+	r.Cordoned = true
+	w.Records["k3s-3"] = r
+	w.Spec.Guests["k3s-3"].Host = "pve1"
+	w.Hosts["pve3"].VMs[203].Protection = true
+
+	p := w.Plan()
+	expect.Contains(t, render(p), "the guest stays on pve3")
+	w.Apply(p, alwaysSucceed)
+	expect.Equal(t, "the Node is cordoned", w.Nodes["k3s-3"].Cordoned, false)
+}

@@ -185,6 +185,13 @@ func (l *ledger) isBlocked(g *assess.Guest) bool {
 	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool { return d.Blocked.Blocks() })
 }
 
+// isBlockedInPlace is isBlocked, but ignores a move that is refused. Such a guest goes on working where it is.
+func (l *ledger) isBlockedInPlace(g *assess.Guest) bool {
+	return slices.ContainsFunc(l.byGuest[g.Name], func(d *Decision) bool {
+		return d.Blocked.Blocks() && (d.Kind != Migrate || d.Blocked.Kind != homelabv1.NoteKind_NOTE_KIND_REFUSED)
+	})
+}
+
 // blockReason returns why a decision of that kind is blocked for the guest, or the zero Reason.
 func (l *ledger) blockReason(g *assess.Guest, kind Kind) blocker.Reason {
 	for _, d := range l.byGuest[g.Name] {

@@ -115,7 +115,7 @@ func uncordonNodes(p *planner) {
 			continue
 		}
 		l, _ := checkLeave(p, g)
-		ready := fact.IsYes(l.Node.GetReady()) && !p.actsOn(g) && !p.isBlocked(g)
+		ready := fact.IsYes(l.Node.GetReady()) && !p.actsOn(g) && !p.isBlockedInPlace(g)
 		comesBack := p.endsWithJoin(g) && !p.has(g, Recreate, SetAside) // those get a new Node
 		if ready || comesBack || healsCordon(p, g) {
 			uncordonLeftover(p, g, Uncordon)
