@@ -201,3 +201,20 @@ func TestHoldEndsOnlyWhenItsBackupsAreCountedAndItsHostAllowsIt(t *testing.T) {
 	w.host.Paused = true
 	expect.Equal(t, "while the host is paused", w.afterPruning(a, unchanged), held)
 }
+
+func TestArchiveWithLostFilesIsHeldWhileTheGuestCannotBeProbed(t *testing.T) {
+	w := newPruningWorld(t)
+	empty := w.addNoted(day, jobNotes)
+	w.addNoted(2*day, jobNotes)
+	w.addNoted(3*day, jobNotes)
+	full := w.addNoted(4*day, jobNotes)
+	w.host.VMs[201].Unreachable = true
+
+	var history records.BackupHistory
+	history.AddBackup(full.GetAt().AsTime(), map[string]records.Totals{"/photos": {Files: 1000, Bytes: 1 << 30}}, records.Totals{})
+	history.AddBackup(empty.GetAt().AsTime(), map[string]records.Totals{"/photos": {}}, records.Totals{})
+	got := w.afterPruning(full, func(want *assess.Desired) {
+		want.BackupHistories = map[string]records.BackupHistory{full.GetUuid(): history}
+	})
+	expect.Equal(t, "the archive with the files", got, "[before-loss] flag false")
+}
