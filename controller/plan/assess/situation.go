@@ -245,7 +245,8 @@ func (st *State) CheckConflict(g *Guest) blocker.Reason {
 		if guest, ok := mark.GuestOfRetired(p.Guest); ok {
 			what = "the retired VM of " + guest
 		}
-		return blocker.Refused(fmt.Sprintf("VM %d%s on %s is %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, what)).With(otherVMID("the VM is not changed;"))
+		return blocker.Refused(fmt.Sprintf("VM %d%s on %s is %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, what)).With(
+			otherVMID("the VM is not changed;"))
 	}
 	return blocker.Refused(fmt.Sprintf("VM %d%s on %s is not a guest of this fleet: %s", vm.GetVmid(), InBrackets(vm.GetName()), g.Host.Name, p.WhyNotOurs())).With(
 		remediation.Adopt.To("the VM is not changed; to manage it", g.Name, "-f", st.File()), otherVMID("otherwise"))
