@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"time"
 
@@ -43,7 +44,7 @@ func (d *hostDriver) RestoreArchive(ctx context.Context, req *driverv1.RestoreAr
 		case !vmconfig.IsRestoredAsPlanned(s.id, []byte(v.text), want):
 			refusal := errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid)
 			return errors.Join(refusal, s.destroy(ctx, v, false))
-		case vmconfig.LacksGenerationID(v.config):
+		case vmconfig.LacksGenerationID(v.config, runtime.GOARCH):
 			return s.runSet(ctx, v, new(args.AddGenerationID(vmid)))
 		}
 		return nil

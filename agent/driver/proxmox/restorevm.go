@@ -3,6 +3,7 @@ package proxmox
 import (
 	"context"
 	"errors"
+	"runtime"
 	"time"
 
 	"github.com/homeiac/homelab/agent/driver"
@@ -57,7 +58,7 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 }
 
 func (s *session) addGenerationID(ctx context.Context, restored *parse.Config) error {
-	if !vmconfig.LacksGenerationID(restored) {
+	if !vmconfig.LacksGenerationID(restored, runtime.GOARCH) {
 		return nil
 	}
 	_, err := s.d.programs.Run(ctx, args.AddGenerationID(s.id.GetVmid()), nil, s.report)

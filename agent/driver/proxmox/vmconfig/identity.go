@@ -3,7 +3,6 @@ package vmconfig
 import (
 	"cmp"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 
@@ -95,9 +94,10 @@ func IsRestoredAsPlanned(id *homelabv1.Identity, text []byte, want *homelabv1.Vm
 
 // LacksGenerationID reports whether a restored VM needs a vmgenid, without which its backups look like those of its old copy. Proxmox
 // renews the value, but adds none. An owner may have turned the device off, and Proxmox gives it only to x86 VMs.
-func LacksGenerationID(c *parse.Config) bool {
+// hostArch is a value of GOARCH.
+func LacksGenerationID(c *parse.Config, hostArch string) bool {
 	arch := c.Main.Keys["arch"]
-	return c.Main.Keys["vmgenid"] == "" && (arch == "x86_64" || (arch == "" && runtime.GOARCH == "amd64"))
+	return c.Main.Keys["vmgenid"] == "" && (arch == "x86_64" || (arch == "" && hostArch == "amd64"))
 }
 
 // IsPlaceholder reports whether the identity or the mark identifies the VM as a placeholder VM.
