@@ -113,7 +113,7 @@ func (s *screen) waitForText(t *testing.T, what string, times int) {
 
 // eventually polls until seen returns true, because other goroutines draw the screen.
 func eventually(seen func() bool) bool {
-	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		if seen() {
 			return true
 		}

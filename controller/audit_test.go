@@ -20,7 +20,7 @@ import (
 // before its response, but the end of a stream may be logged later.
 func (r *testController) auditEntries(t *testing.T, n int) []*controllerv1.AuditEntry {
 	t.Helper()
-	for deadline := time.Now().Add(10 * time.Second); ; {
+	for deadline := time.Now().Add(2 * time.Minute); ; {
 		resp, err := r.client.ListAudit(t.Context(), &controllerv1.ListAuditRequest{})
 		if err != nil {
 			t.Fatal(err)

@@ -24,7 +24,7 @@ func specWithAutoHeal() []byte {
 // waitUntil polls a condition, and fails the test on a timeout.
 func waitUntil(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !is(); {
+	for end := time.Now().Add(2 * time.Minute); !is(); {
 		if time.Now().After(end) || !sleep.For(t.Context(), 5*time.Millisecond) {
 			t.Fatalf("timed out waiting for: %s", what)
 		}

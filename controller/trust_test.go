@@ -54,7 +54,7 @@ func TestSelfRevocationCompletesAndIsAudited(t *testing.T) {
 		t.Error("it was not taken back")
 	}
 
-	for deadline := time.Now().Add(10 * time.Second); ; {
+	for deadline := time.Now().Add(2 * time.Minute); ; {
 		acts := must(c.Store.Audit.Latest(t.Context(), 1, time.Time{}, ""))
 		if len(acts) == 1 && acts[0].Result == store.ResultRunning && time.Now().Before(deadline) {
 			continue

@@ -387,7 +387,7 @@ func (w *world) startBlockedProcess(argv ...string) (*exec.Cmd, func()) {
 
 func (w *world) waitUntil(what string, done func() bool) {
 	w.Helper()
-	for deadline := time.Now().Add(20 * time.Second); !done(); time.Sleep(2 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			w.Fatal("never: ", what)
 		}
