@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/homeiac/homelab/test/expect"
@@ -132,12 +133,15 @@ func recreateStopsAtAFailure(l *lab) {
 	a := l.mustApply(l.spec, 3)
 	expect.Contains(l.t, a.failures(), "detach/pve2/k3s-2", filepath.Base(file))
 	expect.Absent(l.t, fmt.Sprint(a.steps()), "destroy/", "create/")
+	const config = "configuration pve2/202"
+	before[config] = strings.Replace(before[config], "onboot: 1\n", "", 1) // the VM must not start while its disk is missing
 	l.mustBeConfiguredAs(before, "pve2/202")
 	expect.NoError(l.t, "os.Rename", os.Rename(astray, file))
 
 	l.failAtDestroy("apply", "-f", l.spec)
 	l.converge(l.spec)
 	checkRecreated("k3s-1")
+	l.mustHave("k3s-2", "onboot: 1")
 }
 
 // failAtDestroy runs a command that recreates k3s-2, until its data disks are in the placeholder VM.
