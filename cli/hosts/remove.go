@@ -220,7 +220,8 @@ func (r *removal) inspectHostAndFleet(ctx context.Context) error {
 	}
 
 	for _, subject := range []string{pki.RoleAgent + "@" + r.name, pki.RoleController + "@" + r.controller} {
-		if valid[subject] && !r.last {
+		isUnknownAgent := r.was != nil && !all[subject] && strings.HasPrefix(subject, pki.RoleAgent+"@") // the controller's records were lost
+		if (valid[subject] || isUnknownAgent) && !r.last {
 			r.subjects = append(r.subjects, subject)
 		}
 	}
@@ -418,7 +419,7 @@ func (r *removal) removeHost(ctx context.Context) error {
 	}
 	defer c.Close()
 	for _, subject := range r.subjects {
-		got, err := client.Ask(ctx, c.RevokeCertificate, &controllerv1.RevokeCertificateRequest{Holder: subject})
+		got, err := client.Ask(ctx, c.RevokeCertificate, &controllerv1.RevokeCertificateRequest{Holder: subject, RemovesHost: true})
 		if err != nil && !errors.Is(err, errdefs.ErrNotFound) { // ErrNotFound: somebody else has just revoked them
 			return r.notRevokedError(fmt.Errorf("revoke the certificates of %s: %w", subject, err))
 		}

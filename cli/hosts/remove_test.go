@@ -346,3 +346,13 @@ func TestRemoveWarnsOfTheSnapshotsOnTheHost(t *testing.T) {
 	clitest.Wants(t, r.remove(hosts[1], "--dry-run", "-o", "json"), 2, "pve2 stores 2 etcd snapshots")
 	clitest.Succeeds(t, r.remove(hosts[1], "--yes"), "pve2 stores 2 etcd snapshots")
 }
+
+func TestHostWithAnUnknownCertificateIsRevokedByName(t *testing.T) {
+	r, _ := newRemovalRig(t)
+	r.Trusted.Certificates = slices.DeleteFunc(r.Trusted.Certificates, func(c *controllerv1.CertificateStatus) bool { return c.GetName() == "pve2" })
+
+	clitest.Succeeds(t, r.Run("hosts", "remove", "pve2", "--yes", "--no-ssh"), "revoke the certificates of agent@pve2")
+	if !slices.Contains(r.RevokedSubjects, "agent@pve2") {
+		t.Errorf("revoked = %q, want agent@pve2 among them", r.RevokedSubjects)
+	}
+}

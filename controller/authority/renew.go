@@ -24,6 +24,9 @@ func (a enrolService) Renew(ctx context.Context, _ *trustv1.RenewRequest) (*trus
 		err = errdefs.Errorf(errdefs.ErrDenied, "%s is a personal certificate, which controllers do not renew; %v; %v",
 			id, remediation.RenewTrust.To("to renew your own certificate"), remediation.AddUser.To("for somebody else", "NAME"))
 	}
+	if err == nil {
+		err = a.checkHostNotRemoved(ctx, id)
+	}
 	if err != nil {
 		r := Refusal{Source: rpc.PeerIP(ctx), Call: "Renew", Reason: err.Error()}
 		if id.Name != "" {

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -222,34 +221,6 @@ func (a *Authority) revokeIssuingCA(ctx context.Context, name string) (serials [
 	return serials, "", err
 }
 
-// RemovedHosts returns the hosts whose agents have only revoked certificates. The controller no longer observes them. A
-// host without a known certificate does not count: the store may have been lost, and an agent with a revoked
-// certificate is denied anyway.
-func (a *Authority) RemovedHosts(ctx context.Context) map[string]bool {
-	list := a.creds.Revocations()
-	if list.Number() == 0 {
-		return nil
-	}
-
-	issued, err := a.store.Certificates.All(ctx)
-	if err != nil {
-		a.log.Debug("certificates not read", "error", err)
-		return nil
-	}
-
-	hosts := make(map[string]bool)
-	for _, i := range issued {
-		if i.Role != pki.RoleAgent {
-			continue
-		}
-		if gone, known := hosts[i.Name]; gone || !known {
-			hosts[i.Name] = list.Has(i.Serial)
-		}
-	}
-	maps.DeleteFunc(hosts, func(_ string, gone bool) bool { return !gone })
-	return hosts
-}
-
 // revocationTimeout bounds a revocation, whose caller may be gone.
 const revocationTimeout = 10 * time.Second
 
@@ -268,6 +239,8 @@ func (a *Authority) RevokeCertificate(ctx context.Context, req *controllerv1.Rev
 		err = errdefs.Errorf(errdefs.ErrInvalid, "%q: give either a serial number or ROLE@NAME", subject)
 	case strings.HasPrefix(subject, pki.RoleAdmin+"@"):
 		err = a.revokeAdmin(ctx, subject, resp)
+	case req.GetRemovesHost() && strings.HasPrefix(subject, pki.RoleAgent+"@"):
+		resp.Serials, err = a.revokeHost(ctx, strings.TrimPrefix(subject, pki.RoleAgent+"@"))
 	default:
 		resp.Serials, err = a.revokeSubject(ctx, subject)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/link/gossip"
 	"github.com/homeiac/homelab/internal/link/pki"
+	"github.com/homeiac/homelab/internal/link/rpc"
 	"github.com/homeiac/homelab/internal/remediation"
 )
 
@@ -21,7 +22,15 @@ type trustService struct {
 }
 
 // Present returns the roots, revocations and gossip keys.
-func (a trustService) Present(context.Context, *trustv1.PresentRequest) (*trustv1.PresentResponse, error) {
+func (a trustService) Present(ctx context.Context, _ *trustv1.PresentRequest) (*trustv1.PresentResponse, error) {
+	id, err := rpc.PeerIdentity(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.checkHostNotRemoved(ctx, id); err != nil {
+		return nil, err
+	}
+
 	t, err := a.trustMessage()
 	if err != nil {
 		return nil, err

@@ -439,3 +439,36 @@ func TestGossipKeysInTheStoreAreSealed(t *testing.T) {
 		}
 	}
 }
+
+func TestRemovalOfAHostWithAnUnknownCertificateLocksItOut(t *testing.T) {
+	calls := map[string]func(*testAuthority, *rpc.Credentials) error{
+		"it asks for the gossip key": func(c *testAuthority, creds *rpc.Credentials) error {
+			conn := must(rpc.Dial(rpc.Target{Address: c.address, Role: pki.RoleController, Credentials: creds}))
+			defer conn.Close()
+			_, err := trustv1.NewTrustServiceClient(conn).Present(t.Context(), &trustv1.PresentRequest{})
+			return err
+		},
+		"it renews": func(c *testAuthority, creds *rpc.Credentials) error {
+			_, err := renew(t, c.enrolAddress, creds)
+			return err
+		},
+	}
+
+	for name, call := range calls {
+		t.Run(name, func(t *testing.T) {
+			f := newFleet(t)
+			f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now().Add(-time.Minute), time.Hour)
+			c := f.startController()
+			must(c.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Holder: "agent@pve2", RemovesHost: true}))
+			expect.Equal(t, "removed", c.RemovedHosts(t.Context())["pve2"], true)
+
+			// The revocation may close the connection before the denial arrives.
+			expect.Equal(t, "the old certificate is served", call(c, f.Creds("pve2")) == nil, false)
+			expect.Equal(t, "the old certificate is revoked", c.creds.Revocations().Has(f.Serial("pve2")), true)
+			expect.Equal(t, "still removed", c.RemovedHosts(t.Context())["pve2"], true)
+
+			f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now(), time.Hour)
+			expect.NoError(t, "a later certificate", call(c, f.Creds("pve2")))
+		})
+	}
+}

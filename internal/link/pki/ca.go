@@ -291,6 +291,9 @@ func (p *Pair) Write(certFile, keyFile string) error {
 	return writeFile(certFile, p.Cert)
 }
 
+// NewSerial returns a serial number that no certificate has, in the form of Serial.
+func NewSerial() string { return Serial(&x509.Certificate{SerialNumber: randomSerial()}) }
+
 func randomSerial() *big.Int {
 	// 127 random bits, never zero: RFC 5280 allows 20 octets, positive.
 	limit := new(big.Int).Lsh(big.NewInt(1), 127)

@@ -16,10 +16,12 @@ import (
 	"github.com/homeiac/homelab/internal/text/textfile"
 )
 
-// RenewAt returns the time to renew a certificate: after two thirds of its lifetime. The lifetime
-// counts from the real issue time, which is NotBefore plus backdate.
+// IssuedAt returns the real issue time of a certificate, whose NotBefore is backdated.
+func IssuedAt(cert *x509.Certificate) time.Time { return cert.NotBefore.Add(backdate) }
+
+// RenewAt returns the time to renew a certificate: after two thirds of its lifetime.
 func RenewAt(cert *x509.Certificate) time.Time {
-	issued := cert.NotBefore.Add(backdate)
+	issued := IssuedAt(cert)
 	return issued.Add(cert.NotAfter.Sub(issued) * 2 / 3)
 }
 

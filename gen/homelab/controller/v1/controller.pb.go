@@ -5713,7 +5713,9 @@ type RevokeCertificateRequest struct {
 	// The serial number of one certificate, in hex.
 	Serial string `protobuf:"bytes,1,opt,name=serial,proto3" json:"serial,omitempty"`
 	// The user, as ROLE@NAME, whose certificates are all revoked; instead of serial.
-	Holder        string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	Holder string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	// Whether the holder is the agent of a host that leaves the fleet. The removal is then recorded even if no certificate is known.
+	RemovesHost   bool `protobuf:"varint,3,opt,name=removes_host,json=removesHost,proto3" json:"removes_host,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5760,6 +5762,13 @@ func (x *RevokeCertificateRequest) GetHolder() string {
 		return x.Holder
 	}
 	return ""
+}
+
+func (x *RevokeCertificateRequest) GetRemovesHost() bool {
+	if x != nil {
+		return x.RemovesHost
+	}
+	return false
 }
 
 // RevokeCertificateResponse says what was revoked.
@@ -9281,10 +9290,11 @@ const file_homelab_controller_v1_controller_proto_rawDesc = "" +
 	"\n" +
 	"controller\x18\n" +
 	" \x01(\tR\n" +
-	"controller\"J\n" +
+	"controller\"m\n" +
 	"\x18RevokeCertificateRequest\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\tR\x06serial\x12\x16\n" +
-	"\x06holder\x18\x02 \x01(\tR\x06holder\"\x8e\x02\n" +
+	"\x06holder\x18\x02 \x01(\tR\x06holder\x12!\n" +
+	"\fremoves_host\x18\x03 \x01(\bR\vremovesHost\"\x8e\x02\n" +
 	"\x19RevokeCertificateResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x03R\x06number\x12\x15\n" +
