@@ -28,11 +28,11 @@ func (st *State) FileLossesOf(g *Guest) (all []*homelabv1.FileLoss) {
 	for _, v := range st.withUnseenDisks(g, st.DataToTest(g), history) {
 		folder := history.Folders[v.GetPath()]
 		for _, loss := range folder.Losses {
-			held, ok := folder.FindHeld(loss, func(at int64) bool { return findPossibleArchive(v, at) != nil })
+			held, ok := folder.FindHeld(loss, func(at int64) bool { return st.findPossibleArchive(g, v, at) != nil })
 			if ok && !v.GetLost() { // a lost volume has its own problem and hold
 				all = append(all, &homelabv1.FileLoss{
 					Name: words.TargetOf(v), Folder: v.GetPath(), Had: totalsMessage(held.Totals), Left: totalsMessage(loss.Totals),
-					Noticed: timestamppb.New(time.Unix(loss.At, 0)), Held: findPossibleArchive(v, held.At),
+					Noticed: timestamppb.New(time.Unix(loss.At, 0)), Held: st.findPossibleArchive(g, v, held.At),
 				})
 			}
 		}
@@ -73,12 +73,19 @@ func limitHolds(losses []*homelabv1.FileLoss) {
 	}
 }
 
-// findPossibleArchive returns a volume's archive that began at a time, or nil. While the storage does not answer, any archive may
-// still exist, and has no volume id.
-func findPossibleArchive(v *homelabv1.VolumeStatus, at int64) *homelabv1.ArchiveTime {
+// findPossibleArchive returns a volume's archive that began at a time, or nil. While the volume's backups cannot be judged, any
+// archive may still exist. It has a volume id if a list has the guest's archive of that time, as after a migration in Proxmox.
+func (st *State) findPossibleArchive(g *Guest, v *homelabv1.VolumeStatus, at int64) *homelabv1.ArchiveTime {
 	if v.GetCoverage() == homelabv1.Coverage_COVERAGE_UNKNOWN {
-		return &homelabv1.ArchiveTime{At: timestamppb.New(time.Unix(at, 0))}
+		possible := &homelabv1.ArchiveTime{At: timestamppb.New(time.Unix(at, 0))}
+		for _, a := range st.archivesOf(g) {
+			if a.GetAt().GetSeconds() == at && (possible.GetVolid() == "" || a.list.Storage == st.Spec.BackupStorage()) {
+				possible.Volid = a.GetVolid()
+			}
+		}
+		return possible
 	}
+
 	if i := slices.IndexFunc(v.GetArchives(), func(a *homelabv1.ArchiveTime) bool { return a.GetAt().GetSeconds() == at }); i >= 0 {
 		return v.GetArchives()[i]
 	}

@@ -133,17 +133,8 @@ func (st *State) ArchivesWithLosses(g *Guest) (volids []string) {
 // archivesWithLostFiles returns the archives that are held for lost files.
 func (st *State) archivesWithLostFiles(g *Guest) (volids []string) {
 	for _, loss := range st.FileLossesOf(g) {
-		if loss.GetMayBePruned() {
-			continue
-		}
-
-		held := loss.GetHeld()
-		for _, a := range st.archivesOf(g) {
-			// The volume of a guest that cannot be probed, as after a migration in Proxmox, names only the archive's time.
-			hasTime := held.GetVolid() == "" && a.GetAt().GetSeconds() == held.GetAt().GetSeconds()
-			if hasTime || a.GetVolid() == held.GetVolid() {
-				volids = append(volids, a.GetVolid())
-			}
+		if !loss.GetMayBePruned() && loss.GetHeld().GetVolid() != "" {
+			volids = append(volids, loss.GetHeld().GetVolid())
 		}
 	}
 	return volids
