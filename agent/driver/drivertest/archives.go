@@ -173,15 +173,17 @@ func restoreLostVM(c *caller) {
 
 func restoreWithoutGenerationID(c *caller) {
 	c.must(c.create(vmid))
-	c.w.RemoveGenerationID(vmid)
+	if c.w.RemoveGenerationID != nil {
+		c.w.RemoveGenerationID(vmid)
+	}
 	c.must(c.backUp(Identity(vmid)))
 	a := wantArchives(c, 1)[0]
-	wantEqual(c, "vmgenid of the archive", a.GetVmgenid(), "")
+	wantEqual(c, "the archive has a vmgenid", a.GetVmgenid() != "", c.w.RemoveGenerationID == nil)
 	c.must(c.destroyVM(Identity(vmid)))
 
 	c.must(c.restore(a, Identity(vmid)))
 	_, vm := c.observeOne()
-	wantEqual(c, "has a vmgenid", vm.GetVmgenid() != "", runtime.GOARCH == "amd64")
+	wantEqual(c, "has a vmgenid", vm.GetVmgenid() != "", runtime.GOARCH == "amd64" || a.GetVmgenid() != "")
 }
 
 func restoreUnderOtherVMID(c *caller) {

@@ -49,7 +49,7 @@ type World struct {
 	Lock func(vmid int32) (unlock func())
 	// Protect switches the VM's protection on.
 	Protect func(vmid int32)
-	// RemoveGenerationID takes the vmgenid from a stopped VM. Old VMs have none.
+	// RemoveGenerationID takes the vmgenid from a stopped VM. Old VMs have none. It may be nil.
 	RemoveGenerationID func(vmid int32)
 	// Pause pauses a running VM.
 	Pause func(vmid int32)

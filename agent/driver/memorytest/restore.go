@@ -38,16 +38,11 @@ func (d *hostDriver) RestoreArchive(ctx context.Context, req *driverv1.RestoreAr
 		}
 
 		v, err := s.host.findVM(vmid)
-		switch {
-		case err != nil:
+		if err != nil || vmconfig.IsRestoredAsPlanned(s.id, []byte(v.text), want) {
 			return err
-		case !vmconfig.IsRestoredAsPlanned(s.id, []byte(v.text), want):
-			refusal := errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid)
-			return errors.Join(refusal, s.destroy(ctx, v, false))
-		case vmconfig.LacksGenerationID(v.config, runtime.GOARCH):
-			return s.runSet(ctx, v, new(args.AddGenerationID(vmid)))
 		}
-		return nil
+		refusal := errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid)
+		return errors.Join(refusal, s.destroy(ctx, v, false))
 	})
 }
 
@@ -80,7 +75,8 @@ func (t *task) restore(vmid int32, want *homelabv1.VmRestore) error {
 		volumes[slot].Content = saved.Content
 	}
 	v.config = restoredConfig(a.VM, volumes, want)
-	if v.config.GenerationID() != "" {
+	getsOne := t.by != ByOwner && vmconfig.LacksGenerationID(v.config, runtime.GOARCH) // Proxmox itself adds none
+	if getsOne || v.config.GenerationID() != "" {
 		v.config.Main.Keys["vmgenid"] = h.site.newGenerationID()
 	}
 	v.RestoredFrom = a

@@ -41,11 +41,6 @@ func (h *Host) setOptions(v *VM, options map[string]string) error {
 		switch key {
 		case "description":
 			v.config.Main.Description = value
-		case "vmgenid":
-			if value == "1" {
-				value = h.site.newGenerationID()
-			}
-			putSetting(next, key, value)
 		case "revert":
 			for reverted := range strings.SplitSeq(value, ",") {
 				putSetting(next, reverted, v.config.Main.Keys[reverted])

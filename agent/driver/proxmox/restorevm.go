@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"time"
+	"uuid"
 
 	"github.com/homeiac/homelab/agent/driver"
 	"github.com/homeiac/homelab/agent/driver/proxmox/args"
@@ -26,6 +27,10 @@ func (d *Driver) RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiv
 	}
 
 	return d.changeVM(ctx, "restoring", req.GetIdentity(), unpackDeadline, report, func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
+		if d.lacksGenerationID(ctx, req.GetRestore().GetArchive()) {
+			call = args.WithGenerationID(call, uuid.New().String())
+		}
+
 		s.progressf(ctx, "restoring VM %d from %s", vmid, req.GetRestore().GetArchive())
 		if out, err := d.programs.Run(ctx, call, nil, report); err != nil {
 			if proof := parse.Damage(req.GetRestore().GetArchive(), out.Stdout+out.Stderr); proof != "" {
@@ -37,6 +42,12 @@ func (d *Driver) RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiv
 	})
 }
 
+// lacksGenerationID reports whether the VM in an archive needs a vmgenid. If the archive cannot be read, its restore says why.
+func (d *Driver) lacksGenerationID(ctx context.Context, archive string) bool {
+	out, err := d.programs.Run(ctx, args.ExtractConfig(archive), nil, discardEvent)
+	return err == nil && vmconfig.LacksGenerationID(parse.VM([]byte(out.Stdout)), runtime.GOARCH)
+}
+
 // verifyRestored removes the VM that was just restored, unless it is what the plan has checked. The archive may have been replaced since.
 func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore) error {
 	vmid := s.id.GetVmid()
@@ -46,7 +57,7 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 	}
 
 	if vmconfig.IsRestoredAsPlanned(s.id, text, want) {
-		return s.addGenerationID(ctx, parse.VM(text))
+		return nil
 	}
 
 	var removeErr error
@@ -55,12 +66,4 @@ func (s *session) verifyRestored(ctx context.Context, want *homelabv1.VmRestore)
 		removeErr = errors.Join(removeErr, err)
 	}
 	return errors.Join(errdefs.Errorf(errdefs.ErrRefused, "%s has other settings than the plan has checked, so VM %d must not start", want.GetArchive(), vmid), removeErr)
-}
-
-func (s *session) addGenerationID(ctx context.Context, restored *parse.Config) error {
-	if !vmconfig.LacksGenerationID(restored, runtime.GOARCH) {
-		return nil
-	}
-	_, err := s.d.programs.Run(ctx, args.AddGenerationID(s.id.GetVmid()), nil, s.report)
-	return err
 }

@@ -40,9 +40,6 @@ func (r *VMs) set(p schema.Params) error {
 		return err
 	}
 
-	if p["vmgenid"] == "1" {
-		p["vmgenid"] = randomUUID()
-	}
 	return r.WithLock(vmid, func() error { return r.setLocked(vmid, p, options) })
 }
 

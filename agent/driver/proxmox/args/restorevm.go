@@ -1,6 +1,8 @@
 package args
 
 import (
+	"slices"
+
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/pve/parse"
@@ -25,8 +27,11 @@ func Restore(vmid int32, r *homelabv1.VmRestore) (Call, error) {
 	return qm(vmid, "create", options...), nil
 }
 
-// AddGenerationID makes Proxmox give a VM a vmgenid.
-func AddGenerationID(vmid int32) Call { return qm(vmid, "set", "--vmgenid", "1") }
+// WithGenerationID returns a restore that gives the VM a vmgenid.
+func WithGenerationID(restore Call, id string) Call {
+	restore.Args = slices.Concat(restore.Args, []string{"--vmgenid", id})
+	return restore
+}
 
 // Unprotect turns a VM's protection off.
 func Unprotect(vmid int32) Call { return qm(vmid, "set", "--protection", "0") }

@@ -92,7 +92,7 @@ func IsRestoredAsPlanned(id *homelabv1.Identity, text []byte, want *homelabv1.Vm
 	return CheckOurs(id, parse.VM(text)) == nil && !hasMoreAccess
 }
 
-// LacksGenerationID reports whether a restored VM needs a vmgenid, without which its backups look like those of its old copy. Proxmox
+// LacksGenerationID reports whether the VM of an archive needs a vmgenid, without which its backups look like those of its old copy. Proxmox
 // renews the value, but adds none. An owner may have turned the device off, and Proxmox gives it only to x86 VMs.
 // hostArch is a value of GOARCH.
 func LacksGenerationID(c *parse.Config, hostArch string) bool {
