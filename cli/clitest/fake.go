@@ -198,45 +198,63 @@ func (f *Fake) Apply(req *controllerv1.ApplyRequest, stream controllerv1.Control
 		}
 	}
 
-	if err := send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: p}}); err != nil {
+	for _, run := range f.simulatePhases(p) {
+		if err := f.sendRun(run, send); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// simulatedRun is the run of one phase.
+type simulatedRun struct {
+	plan    *homelabv1.Plan
+	began   time.Time
+	events  []*homelabv1.Event
+	summary *homelabv1.Summary
+}
+
+// simulatePhases simulates the runs of p and of NextPhase, and advances the clock to their end. It does so before the first
+// response, because hlctl reads the clock while later responses are sent.
+func (f *Fake) simulatePhases(p *homelabv1.Plan) []simulatedRun {
+	f.Mu.Lock()
+	phases := []*homelabv1.Plan{p}
+	if f.NextPhase != nil {
+		phases = append(phases, f.NextPhase)
+		f.NextPhase = nil
+	}
+	f.Mu.Unlock()
+
+	var runs []simulatedRun
+	for _, phase := range phases {
+		run := simulatedRun{plan: phase, began: f.Clock.Now()}
+		run.events, run.summary = f.SimulateRun(phase, run.began)
+		f.Clock.Add(run.summary.GetTook().AsDuration())
+		runs = append(runs, run)
+	}
+	return runs
+}
+
+// sendRun sends the responses of a run, and records the run before its summary.
+func (f *Fake) sendRun(run simulatedRun, send func(*controllerv1.ApplyResponse) error) error {
+	if err := send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Plan{Plan: run.plan}}); err != nil {
 		return err
 	}
-	began := f.Clock.Now()
-	events, sum := f.SimulateRun(p, began)
-	for _, e := range events {
+	for _, e := range run.events {
 		if err := send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Event{Event: e}}); err != nil {
 			return err
 		}
 	}
 
 	f.Mu.Lock()
-	f.Events = events
-	f.Planned = planAfterApply(p, sum)
+	f.Events = run.events
+	f.Planned = planAfterApply(run.plan, run.summary)
 	f.RunRecords = append([]*controllerv1.RunRecord{{
-		Run: int64(len(f.RunRecords) + 1), By: "admin@laptop", State: "done", Summary: sum,
-		Started: timestamppb.New(began), Ended: timestamppb.New(began.Add(sum.GetTook().AsDuration())),
+		Run: int64(len(f.RunRecords) + 1), By: "admin@laptop", State: "done", Summary: run.summary,
+		Started: timestamppb.New(run.began), Ended: timestamppb.New(run.began.Add(run.summary.GetTook().AsDuration())),
 	}}, f.RunRecords...)
 	f.Mu.Unlock()
-	f.Clock.Add(sum.GetTook().AsDuration())
-	if err := send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: sum}}); err != nil {
-		return err
-	}
-	return f.applyNextPhase(req, stream)
-}
-
-func (f *Fake) applyNextPhase(req *controllerv1.ApplyRequest, stream controllerv1.ControllerService_ApplyServer) error {
-	f.Mu.Lock()
-	next := f.NextPhase
-	f.NextPhase = nil
-	f.Planned = cmp.Or(next, f.Planned)
-	f.Mu.Unlock()
-	if next == nil {
-		return nil
-	}
-
-	req = proto.CloneOf(req)
-	req.Digest = next.GetDigest()
-	return f.Apply(req, stream)
+	return send(&controllerv1.ApplyResponse{Part: &controllerv1.ApplyResponse_Summary{Summary: run.summary}})
 }
 
 // StopGoal accepts any id.
