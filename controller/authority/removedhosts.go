@@ -19,24 +19,28 @@ import (
 // host without a known certificate does not count: the store may have been lost, and an agent with a revoked
 // certificate is denied anyway.
 func (a *Authority) RemovedHosts(ctx context.Context) map[string]bool {
+	removals, err := a.findRemovals(ctx)
+	if err != nil {
+		a.log.Debug("certificates not read", "error", err)
+	}
+
 	hosts := map[string]bool{}
-	for name := range a.findRemovals(ctx) {
+	for name := range removals {
 		hosts[name] = true
 	}
 	return hosts
 }
 
 // findRemovals returns when the last certificate of each removed host was revoked.
-func (a *Authority) findRemovals(ctx context.Context) map[string]time.Time {
+func (a *Authority) findRemovals(ctx context.Context) (map[string]time.Time, error) {
 	list := a.creds.Revocations()
 	if list.Number() == 0 {
-		return nil
+		return nil, nil
 	}
 
 	issued, err := a.store.Certificates.All(ctx)
 	if err != nil {
-		a.log.Debug("certificates not read", "error", err)
-		return nil
+		return nil, err
 	}
 
 	revoked := list.Serials()
@@ -52,7 +56,7 @@ func (a *Authority) findRemovals(ctx context.Context) map[string]time.Time {
 		}
 	}
 	maps.DeleteFunc(removals, func(name string, _ time.Time) bool { return hasValid[name] })
-	return removals
+	return removals, nil
 }
 
 // revokeHost revokes the certificates of a host's agent. After the loss of the store, a host that is off has no known certificate.
@@ -74,9 +78,18 @@ func (a *Authority) revokeHost(ctx context.Context, name string) ([]string, erro
 // checkHostNotRemoved revokes and denies the certificate of a removed host that the store did not know at the removal. A
 // certificate that was issued later brings the host back.
 func (a *Authority) checkHostNotRemoved(ctx context.Context, id pki.Identity) error {
+	if id.Role != pki.RoleAgent {
+		return nil
+	}
+
+	removals, err := a.findRemovals(ctx)
+	if err != nil {
+		return err
+	}
+
 	caller, _ := peer.FromContext(ctx)
 	chain := rpc.PeerCertificates(caller)
-	if id.Role != pki.RoleAgent || !pki.IssuedAt(chain[0]).Before(a.findRemovals(ctx)[id.Name]) {
+	if !pki.IssuedAt(chain[0]).Before(removals[id.Name]) {
 		return nil
 	}
 

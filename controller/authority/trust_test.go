@@ -2,6 +2,8 @@ package authority
 
 import (
 	"bytes"
+	"context"
+	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"os"
@@ -10,6 +12,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
 
 	"github.com/homeiac/homelab/controller/store"
 	agentv1 "github.com/homeiac/homelab/gen/homelab/agent/v1"
@@ -471,4 +476,19 @@ func TestRemovalOfAHostWithAnUnknownCertificateLocksItOut(t *testing.T) {
 			expect.NoError(t, "a later certificate", call(c, f.Creds("pve2")))
 		})
 	}
+}
+
+func TestUnreadableStoreAdmitsNoRemovedHost(t *testing.T) {
+	f := newFleet(t)
+	f.Issue(f.CA, pki.RoleAgent, "pve2", time.Now().Add(-time.Minute), time.Hour)
+	c := f.startController()
+	must(c.client.RevokeCertificate(t.Context(), &controllerv1.RevokeCertificateRequest{Holder: "agent@pve2", RemovesHost: true}))
+
+	chain := f.Creds("pve2").PresentedChain()
+	caller := &peer.Peer{AuthInfo: credentials.TLSInfo{State: tls.ConnectionState{PeerCertificates: chain}}}
+	timedOut, cancel := context.WithTimeout(peer.NewContext(t.Context(), caller), 0)
+	defer cancel()
+
+	err := c.checkHostNotRemoved(timedOut, pki.Identity{Role: pki.RoleAgent, Name: "pve2"})
+	expect.Equal(t, "the host is admitted", err == nil, false)
 }
