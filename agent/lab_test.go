@@ -393,8 +393,12 @@ func TestJoinWithoutPromotionIsRolledBackAndRetried(t *testing.T) {
 		t.Errorf("events %v", s.events)
 	}
 
-	if fact.IsYes(l.probeGuest(2).GetK3S().GetServerActive()) {
+	stopped := l.probeGuest(2).GetK3S()
+	if fact.IsYes(stopped.GetServerActive()) {
 		t.Error("the unit still runs")
+	}
+	if name := stopped.GetEtcd().GetSelfName(); !k3s.IsEtcdMemberOf(name, "k3s-2") {
+		t.Errorf("the stopped server has the data of the etcd member %q, want its own", name)
 	}
 	members := l.probeGuest(1).GetK3S().GetEtcd().GetMembers()
 	if len(members) != 2 {

@@ -52,6 +52,7 @@ func newCluster(first *memorytest.VM) *cluster {
 type installation struct {
 	cluster       *cluster
 	node, nodeUID string
+	etcdMember    string
 	role          homelabv1.Role
 	version       string
 	isDisabled    bool
@@ -192,7 +193,9 @@ func (w *world) installK3s(v *memorytest.VM, name string, want *homelabv1.K3SWan
 	node := c.Nodes[name]
 	node.Version = want.GetVersion()
 	w.changeK3s(v, func(in *installation) {
-		*in = installation{cluster: c, node: name, nodeUID: node.GetUid(), role: want.GetRole(), version: node.GetVersion()}
+		*in = installation{
+			cluster: c, node: name, nodeUID: node.GetUid(), etcdMember: node.GetEtcdName(), role: want.GetRole(), version: node.GetVersion(),
+		}
 	})
 	return nil
 }
@@ -352,7 +355,7 @@ func (w *world) probeK3s(v *memorytest.VM, asksCluster bool) *homelabv1.K3SLook 
 	if in.cluster != nil && generationOf(v) == "0" {
 		look.Installation = in.describe()
 	}
-	if !asksCluster || !in.isServer() || !in.isActive() {
+	if !asksCluster || !in.isServer() {
 		return look
 	}
 
@@ -360,7 +363,7 @@ func (w *world) probeK3s(v *memorytest.VM, asksCluster bool) *homelabv1.K3SLook 
 	if !w.servesAPI(v) {
 		noAnswer := fact.Unknown("no answer in time")
 		look.Nodes = &homelabv1.NodesView{Known: noAnswer}
-		look.Etcd = &homelabv1.EtcdView{Known: noAnswer}
+		look.Etcd = &homelabv1.EtcdView{Known: noAnswer, SelfName: in.etcdMember} // the name is in a file
 		if w.responds(v) {
 			look.Etcd.VotersWithoutQuorum = int32(len(c.Members))
 		}
@@ -370,7 +373,7 @@ func (w *world) probeK3s(v *memorytest.VM, asksCluster bool) *homelabv1.K3SLook 
 	look.Nodes, look.Etcd = c.Views()
 	look.Nodes.Cluster = &homelabv1.ClusterIdentity{CaHash: c.caHash, Uid: "uid-" + c.caHash[:8], Created: timestamppb.New(c.created)}
 	look.Etcd.SelfId = c.Members[in.node].GetId()
-	look.Etcd.SelfName = c.Members[in.node].GetName()
+	look.Etcd.SelfName = in.etcdMember
 	look.Manifests = &homelabv1.ManifestsView{Known: fact.Yes("")}
 	if c.hasClaim() {
 		look.Nodes.Claims = map[string]string{claimVolume: claim}
