@@ -224,3 +224,11 @@ func TestSpareStaysUntilPausedVMReleasesItsDisks(t *testing.T) {
 	w.qm("resume", "201")
 	w.wantCleanDiscard()
 }
+
+func TestRestoreDoesNotBeginWithoutTheSavedConfiguration(t *testing.T) {
+	w := newRestoreHost(t)
+	w.wrapProgram("pvesm", `[ "$1" != extractconfig ] || { echo "Input/output error" >&2; exit 5; }`)
+
+	expect.ErrorText(t, "restore", w.restore(t.Context()), "Input/output error")
+	expect.DeepEqual(t, "volumes", w.images(), w.volumes)
+}

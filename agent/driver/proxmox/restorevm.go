@@ -27,25 +27,34 @@ func (d *Driver) RestoreArchive(ctx context.Context, req *driverv1.RestoreArchiv
 	}
 
 	return d.changeVM(ctx, "restoring", req.GetIdentity(), unpackDeadline, report, func(ctx context.Context, s *session) (*homelabv1.VirtualMachine, error) {
-		if d.lacksGenerationID(ctx, req.GetRestore().GetArchive()) {
+		archive := req.GetRestore().GetArchive()
+		config, err := d.runOnArchive(ctx, archive, args.ExtractConfig(archive), discardEvent)
+		if err != nil {
+			return nil, err
+		}
+		if vmconfig.LacksGenerationID(parse.VM([]byte(config)), runtime.GOARCH) {
 			call = args.WithGenerationID(call, uuid.New().String())
 		}
 
-		s.progressf(ctx, "restoring VM %d from %s", vmid, req.GetRestore().GetArchive())
-		if out, err := d.programs.Run(ctx, call, nil, report); err != nil {
-			if proof := parse.Damage(req.GetRestore().GetArchive(), out.Stdout+out.Stderr); proof != "" {
-				err = errdefs.Errorf(errdefs.ErrDamaged, "the archive is damaged: %s", proof)
-			}
+		s.progressf(ctx, "restoring VM %d from %s", vmid, archive)
+		if _, err := d.runOnArchive(ctx, archive, call, report); err != nil {
 			return nil, err
 		}
 		return &homelabv1.VirtualMachine{Vmid: vmid}, s.verifyRestored(ctx, req.GetRestore())
 	})
 }
 
-// lacksGenerationID reports whether the VM in an archive needs a vmgenid. If the archive cannot be read, its restore says why.
-func (d *Driver) lacksGenerationID(ctx context.Context, archive string) bool {
-	out, err := d.programs.Run(ctx, args.ExtractConfig(archive), nil, discardEvent)
-	return err == nil && vmconfig.LacksGenerationID(parse.VM([]byte(out.Stdout)), runtime.GOARCH)
+// runOnArchive runs a program that reads an archive, and returns its output. The error is ErrDamaged if the output proves that.
+func (d *Driver) runOnArchive(ctx context.Context, archive string, call args.Call, report driver.Report) (string, error) {
+	out, err := d.programs.Run(ctx, call, nil, report)
+	if err == nil {
+		return out.Stdout, nil
+	}
+
+	if proof := parse.Damage(archive, out.Stdout+out.Stderr); proof != "" {
+		return "", errdefs.Errorf(errdefs.ErrDamaged, "the archive is damaged: %s", proof)
+	}
+	return "", err
 }
 
 // verifyRestored removes the VM that was just restored, unless it is what the plan has checked. The archive may have been replaced since.
