@@ -220,7 +220,7 @@ func searchArchives(st *State, v records.Volume, host string, lost bool) archive
 			_, hasDisk := a.GetDisks()[v.Disk.Slot]
 			at := a.GetAt().AsTime()
 			switch {
-			case !slices.Contains(vmids, a.GetVmid()):
+			case !slices.Contains(vmids, a.GetVmid()) && !st.hasOwnMarker(a): // lost records lack the former VMIDs
 			case !at.After(v.Created) || !v.WasOnDiskAt(at):
 			case a.GetUnreadable() != "":
 				found.doubt = cmp.Or(found.doubt, a.GetVolid()+" could not be read: "+human.FirstLine(a.GetUnreadable()))

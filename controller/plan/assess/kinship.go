@@ -78,6 +78,12 @@ func (st *State) readMarker(a *homelabv1.Archive) (guest string, owner inventory
 	return m.Guest, st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: a.GetVmid(), Uuid: a.GetUuid(), Mark: a.GetMark()}, m.Guest)
 }
 
+// hasOwnMarker reports whether this fleet has written an archive's marker for the archive's VMID.
+func (st *State) hasOwnMarker(a *homelabv1.Archive) bool {
+	_, owner := st.readMarker(a)
+	return owner.Ours
+}
+
 // wasMarkedBefore reports whether an archive's VM had a marker in an earlier archive. A person retires a VM by deleting its marker.
 func (st *State) wasMarkedBefore(a *homelabv1.Archive) bool {
 	for _, list := range st.Desired.Archives {
