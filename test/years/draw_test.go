@@ -71,7 +71,7 @@ func (d dice) between(low, high time.Duration) time.Duration {
 
 func (d dice) drawStart() start {
 	s := start{
-		hosts: pick(d, oneHost, standalone, standalone, proxmoxCluster), servers: pick(d, 0, 0, 1, 1, 3),
+		hosts: pick(d, oneHost, standalone, proxmoxCluster), servers: pick(d, 0, 0, 1, 1, 3),
 		backupTime: d.between(time.Minute, pick(d, time.Hour, time.Hour, 30*time.Hour)), quietDays: 1,
 	}
 	if s.hosts == oneHost {
