@@ -306,7 +306,10 @@ func (w *world) stopGuest(e event) {
 // drainHost excuses all guests, because any of them may be on its way to that host.
 func (w *world) drainHost(e event) { w.stopFor(e, "hosts drain", "hosts undrain", w.entries...) }
 
-func (w *world) leaveCluster(e event) { w.stopFor(e, "k3s remove", "k3s join") }
+func (w *world) leaveCluster(e event) {
+	w.findEntry(e.target).wasAskedToLeave = true
+	w.stopFor(e, "k3s remove", "k3s join")
+}
 
 func (w *world) pause(e event) {
 	w.isPaused = true

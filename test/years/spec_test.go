@@ -56,6 +56,8 @@ type entry struct {
 	hasUnnamedDisk bool
 	// recreations counts the commands that recreate the guest now.
 	recreations int
+	// wasAskedToLeave says that the user has typed `k3s remove` for the guest at some time.
+	wasAskedToLeave bool
 }
 
 func (e *entry) isAdopted() bool { return e.ownVMID != 0 }

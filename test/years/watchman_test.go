@@ -255,6 +255,8 @@ func (w *world) expectRepair(v placedVM) {
 		w.oracle.Excuse(e.name, oracle.ReportPolicy)
 	case w.awaitsApply[e.spec]:
 		w.oracle.Excuse(e.name, oracle.Recovered)
+	case e.wasAskedToLeave && !w.cluster.isRegistered(w.systemOf(v.VM).k3s):
+		w.oracle.Excuse(e.name, oracle.LeftCluster)
 	}
 
 	if time.Since(v.Started) < oracle.RepairedWithin { // see oracle.RepairInProgress

@@ -13,6 +13,7 @@ var (
 	HealOff = Exception{"reference/repair.md",
 		"homelab repairs a guest that has crashed or hangs when you run `apply`, or by itself with `heal: auto`."}
 	ReportPolicy = Exception{"reference/repair.md", "The default is `repair`, or `report` for an adopted VM outside the cluster."}
+	LeftCluster  = Exception{"reference/repair.md", "repair a guest that you stopped with `hlctl`, shut down in Proxmox, or removed from the cluster"}
 	Paused       = Exception{"guide/maintenance.md", "Do not use `hlctl pause`, which also stops automatic repair."}
 	LostVM       = Exception{"reference/guests.md", "Automatic repair restores nothing."}
 	Recovered    = Exception{"guide/recovery.md", "Apply the file of each Spec. Until then, automatic repair is suspended"}
@@ -45,6 +46,6 @@ var (
 
 // Exceptions lists all exceptions.
 var Exceptions = []Exception{
-	StoppedOnPurpose, HealOff, ReportPolicy, Paused, LostVM, Recovered, LeftoverLock, NoRollback, RepairInProgress, MaintenanceWindow,
-	FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, ProtectedByHomelab, SmallLoss, AcceptedLoss, SleepingNAS,
+	StoppedOnPurpose, HealOff, ReportPolicy, LeftCluster, Paused, LostVM, Recovered, LeftoverLock, NoRollback, RepairInProgress,
+	MaintenanceWindow, FewServers, ServersOnOneHost, EmergencyStop, ManualArchives, ProtectedByHomelab, SmallLoss, AcceptedLoss, SleepingNAS,
 }
