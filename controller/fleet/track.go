@@ -183,8 +183,11 @@ func (f *Fleet) TrackGuests(ctx context.Context, sp *spec.Spec, w *State, persis
 		}
 
 		var well func(*records.Guest) error
-		if g.Condition.Health == assess.Healthy {
+		switch {
+		case g.Condition.Health == assess.Healthy:
 			well = f.markHealthy(w, g.Name, st.Quorum.RestoreToSettle(g))
+		case st.HasStartWorked(g):
+			well = forgetStarts(w, g.Name)
 		}
 		writes.Go(func() {
 			if well != nil {
@@ -223,6 +226,22 @@ func (f *Fleet) markHealthy(w *State, name string, settledRestore time.Time) (we
 		// An adopted node has no join step, and the correction by its probe is stored only by the next run.
 		stored.Joined = stored.Joined || (rec.Joined && stored.ReadyAt.IsZero())
 		mark(stored)
+		return nil
+	}
+}
+
+// forgetStarts removes the starts from the repair attempts of a guest's record in w. It returns the same change for the store.
+func forgetStarts(w *State, name string) func(*records.Guest) error {
+	rec := w.Guests[name]
+	count := len(rec.Attempts)
+	rec.ForgetStarts()
+	w.Guests[name] = rec
+
+	return func(stored *records.Guest) error {
+		if stored.UUID != rec.UUID || len(stored.Attempts) != count {
+			return errNothingNew // a run has changed the record since
+		}
+		stored.ForgetStarts()
 		return nil
 	}
 }

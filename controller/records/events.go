@@ -1,6 +1,7 @@
 package records
 
 import (
+	"slices"
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
@@ -84,6 +85,11 @@ func (r *Guest) MarkHealthy(now time.Time) bool {
 		r.ReadyAt = now
 	}
 	return true
+}
+
+// ForgetStarts removes the starts from the guest's repair attempts.
+func (r *Guest) ForgetStarts() {
+	r.Attempts = slices.DeleteFunc(slices.Clone(r.Attempts), func(a Attempt) bool { return a.Action == homelabv1.Action_ACTION_START })
 }
 
 // DismissBackups records that the backups of a guest's VM have ended on purpose.

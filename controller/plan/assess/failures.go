@@ -97,6 +97,15 @@ func (g *Guest) Attempts(do homelabv1.Action) (n int) {
 	return n
 }
 
+// HasStartWorked reports whether the guest has kept running for twice the time in which a repair must succeed. That ends the count of its
+// starts, because no node can become healthy while its cluster is down.
+func (st *State) HasStartWorked(g *Guest) bool {
+	if g.Situation != Booted || g.Attempts(homelabv1.Action_ACTION_START) == 0 {
+		return false
+	}
+	return st.Now.Sub(g.lastStart(st.Now)) > 2*(g.bootTimeout()+g.Want.Timeouts.Join)
+}
+
 // CheckRepairSuspended returns why a guest is no longer repaired automatically.
 func CheckRepairSuspended(g *Guest) blocker.Reason {
 	return checkAttempts(g).WithPrefix("repair is suspended: ")
