@@ -108,8 +108,8 @@ func (w *world) handleVMChange(c memorytest.Change) {
 	case c.Kind == memorytest.VMStopped:
 		w.addFile(v)
 		w.handleServerStop(placedVM{v, h}, c.By == memorytest.ByProduct)
-	case c.Kind == memorytest.VMChanged && e.mount != "" && v.Disks[dataSlot] == nil:
-		w.oracle.Excuse(e.name, oracle.NoRollback) // its data disk has moved to a placeholder VM
+	case c.Kind == memorytest.VMChanged && (v.Disks[systemSlot] == nil || (e.mount != "" && v.Disks[dataSlot] == nil)):
+		w.oracle.Excuse(e.name, oracle.NoRollback) // the disk has moved to another VM
 	}
 }
 
