@@ -43,7 +43,7 @@ func (r *Restorer) Copy(ctx context.Context, req *agentv1.CopyFilesRequest, e st
 	defer r.cleanUpCopy(context.WithoutCancel(ctx), record, req)
 
 	watching, stopWatching := context.WithCancel(ctx)
-	go r.watchSpace(watching, storages, cancel)
+	r.startSpaceWatch(watching, storages, cancel)
 	err = r.readTargets(ctx, req, e, func(shell Shell, t target, disk savedDisk) error {
 		disk = reportReads(disk, e, "copying", "copying "+t.GetName())
 		if addition := t.GetAddition(); addition != nil {

@@ -46,7 +46,7 @@ func (r *Restorer) RestoreVM(ctx context.Context, run *agentv1.RunRequest, e ste
 		return nil, err
 	}
 
-	go r.watchSpace(ctx, req.GetRestore().GetStorages(), cancel)
+	r.startSpaceWatch(ctx, req.GetRestore().GetStorages(), cancel)
 	if _, err := r.Driver.RestoreArchive(ctx, req, driver.Report(e)); err != nil {
 		r.cleanUpVM(context.WithoutCancel(ctx), record, e)
 		return nil, cmp.Or(context.Cause(ctx), err)
