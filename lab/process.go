@@ -151,7 +151,7 @@ func killProcesses(pids ...int) error {
 			errs = append(errs, fmt.Errorf("kill %d: %w", pid, err))
 		}
 	}
-	return errors.Join(append(errs, waitGone(5*time.Second, pids...))...)
+	return errors.Join(append(errs, waitGone(time.Minute, pids...))...)
 }
 
 // terminateProcesses asks processes to exit, and kills those that still run after the grace period.

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/homeiac/homelab/internal/xslices"
@@ -27,7 +26,7 @@ func (l *lab) killFunc(pid int, ok bool) func() {
 	if !ok {
 		l.t.Fatal("it does not run, so it cannot be killed")
 	}
-	return func() { _ = syscall.Kill(pid, syscall.SIGKILL) } // the process may have exited already
+	return func() { l.kill(pid) }
 }
 
 // killWhen runs an apply, kills at the first matching event, and restarts the killed programs at once, as systemd would.

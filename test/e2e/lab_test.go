@@ -48,6 +48,8 @@ type lab struct {
 	home  string
 	// runTimeout is how long a run may take, if that is longer than commandTimeout.
 	runTimeout time.Duration
+	// killed has the processes that the test has killed since the last hl-lab up.
+	killed []int
 }
 
 // newLab starts a lab that stops with the test. No process may then be left, and nothing may have connected to a host's API port.
@@ -97,6 +99,7 @@ func emptyLab(t *testing.T) *lab {
 // up runs hl-lab up --detach.
 func (l *lab) up(args ...string) {
 	l.t.Helper()
+	l.awaitKilled()
 	r := run(l.t, "hl-lab", append([]string{"up", "--dir", l.dir, "--detach"}, args...)...)
 	r.mustExit(l.t, 0)
 	if got := strings.TrimSpace(r.stdout); got != "ready" {
@@ -327,18 +330,20 @@ func (l *lab) controllerPID(name string) (int, bool) {
 	return l.find(name, func(argv string) bool { return strings.Contains(argv, "/controllers/"+name+"/controller.yaml") })
 }
 
-// kill runs kill -9, and waits until the process is gone.
+// kill runs kill -9. It does not wait, so that several processes can die at the same moment.
 func (l *lab) kill(pid int) {
+	_ = syscall.Kill(pid, syscall.SIGKILL) // the process may have exited already
+	l.killed = append(l.killed, pid)
+}
+
+// awaitKilled waits until the last thread of each killed process has exited. Until then, the process holds its ports.
+func (l *lab) awaitKilled() {
 	l.t.Helper()
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil && !errors.Is(err, syscall.ESRCH) {
-		l.t.Fatal(err)
+	for _, pid := range l.killed {
+		l.eventually(fmt.Sprintf("process %d has exited", pid), func() (bool, string) {
+			status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+			return err != nil || (bytes.Contains(status, []byte("State:\tZ")) && bytes.Contains(status, []byte("Threads:\t1\n"))), string(status)
+		})
 	}
-	l.eventually(fmt.Sprintf("process %d gone", pid), func() (bool, string) {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
-			return true, ""
-		}
-		_, after, _ := strings.Cut(string(stat), ") ")
-		return strings.HasPrefix(after, "Z"), "it runs"
-	})
+	l.killed = nil
 }
