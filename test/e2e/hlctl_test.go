@@ -343,16 +343,16 @@ func (l *lab) mustChangeNothing(spec string) runResult {
 // mustBeHealthy wants exactly the guests named to be healthy and running.
 func (l *lab) mustBeHealthy(names ...string) {
 	l.t.Helper()
-	// A Node may have been unreachable for a moment on a busy machine, or has just come back.
+	// On a busy machine, a Node may be unreachable for a moment, and QEMU may tell its power state too late.
+	isWell := func(g guestDoc) bool { return g.Health == "healthy" && g.Power != nil && *g.Power == "running" }
 	var guests map[string]guestDoc
 	wait.Until(l.t.Context(), 500*time.Millisecond, hangTimeout, func() bool {
 		guests = l.guests()
-		return !slices.ContainsFunc(names, func(name string) bool { return guests[name].Health != "healthy" })
+		return !slices.ContainsFunc(names, func(name string) bool { return !isWell(guests[name]) })
 	})
 
 	for _, name := range names {
-		g := guests[name]
-		if g.Health != "healthy" || g.Power == nil || *g.Power != "running" {
+		if g := guests[name]; !isWell(g) {
 			l.t.Errorf("%s = %+v, want it healthy and running", name, g)
 		}
 	}
