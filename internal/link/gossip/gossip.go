@@ -42,8 +42,11 @@ const (
 	// reclaimAfter is how long a peer must be dead before its name may reappear at another address,
 	// as when a host gets a new IP address.
 	reclaimAfter = 10 * time.Second
-	// leaveTimeout limits each of the two messages of a graceful leave.
-	leaveTimeout = 500 * time.Millisecond
+	// announceTimeout limits the announcement of a graceful leave. The leave itself replaces an announcement that is still queued, so
+	// this timeout must outlast a late gossip tick.
+	announceTimeout = 2 * gossipInterval
+	// leaveTimeout limits the message of the leave itself.
+	leaveTimeout = gossipInterval
 )
 
 // Config configures this process's gossip member.
@@ -191,7 +194,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 		// memberlist 0.7.0 does not tell peers whether a leave was intended, so announce it in our
 		// metadata first.
 		self.leave()
-		err := errors.Join(ml.UpdateNode(leaveTimeout), ml.Leave(leaveTimeout))
+		err := errors.Join(ml.UpdateNode(announceTimeout), ml.Leave(leaveTimeout))
 		if err != nil {
 			g.cfg.Log.Debug("left without being heard", "error", err)
 		}
