@@ -211,7 +211,8 @@ func removeGuest(p *planner, g *assess.Guest) blocker.Reason {
 
 	warnOfRemoval(p, g, l)
 	if g.Situation == assess.Stopped {
-		p.note(g, blocker.Warning("the guest is stopped, so k3s remains installed and will try to join at the next start").With(remediation.Recreate.To("to recreate it", g.Name)))
+		p.note(g, blocker.Warning("the guest is stopped, so k3s cannot be uninstalled; if k3s is installed, it will try to join at the next start").With(
+			remediation.Recreate.To("to recreate it", g.Name)))
 		if !l.Any() {
 			return blocker.Reason{}
 		}
