@@ -10,6 +10,8 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	"github.com/homeiac/homelab/controller/specs"
 	"github.com/homeiac/homelab/controller/store"
+	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/test/expect"
 )
 
 func TestHistoryIsStoredOnChangeAndPeriodically(t *testing.T) {
@@ -100,5 +102,26 @@ func TestFirstHealthOfAnAdoptedNodeStoresItsMembership(t *testing.T) {
 		if stored.Joined == hasLeft {
 			t.Errorf("after the node has left: %t, joined = %t", hasLeft, stored.Joined)
 		}
+	}
+}
+
+func TestStartsAreForgottenUnlessARunHasChangedTheRecord(t *testing.T) {
+	start := records.Attempt{Action: homelabv1.Action_ACTION_START}
+	reset := records.Attempt{Action: homelabv1.Action_ACTION_RESET}
+	for name, c := range map[string]struct {
+		stored records.Guest
+		want   []records.Attempt
+	}{
+		"the same record": {records.Guest{UUID: "u", Attempts: []records.Attempt{start, reset}}, []records.Attempt{reset}},
+		"a further start": {records.Guest{UUID: "u", Attempts: []records.Attempt{start, reset, start}}, []records.Attempt{start, reset, start}},
+		"another VM":      {records.Guest{UUID: "v", Attempts: []records.Attempt{start, reset}}, []records.Attempt{start, reset}},
+	} {
+		w := &State{}
+		w.Guests = map[string]records.Guest{"worker": {UUID: "u", Attempts: []records.Attempt{start, reset}}}
+
+		_ = forgetStarts(w, "worker")(&c.stored) // its error only saves a write
+
+		expect.DeepEqual(t, name+": attempts in the state", w.Guests["worker"].Attempts, []records.Attempt{reset})
+		expect.DeepEqual(t, name+": stored attempts", c.stored.Attempts, c.want)
 	}
 }
