@@ -216,8 +216,8 @@ func (v *vm) powerOn() error {
 
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{v.program, guestOSArg, fmt.Sprint(v.c.vmid)}
-	// A lab has more guests than the machine has cores, and they mostly wait. X25519 costs a quarter of Go's next choice, P-384.
-	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=tlsmlkem=0,tlsdemote256ecc=0"}
+	// A lab has more guests than the machine has cores, and they mostly wait. As TLS clients, they save Go's second key share, P-384.
+	cmd.Env = []string{"GOMAXPROCS=1", "GOGC=300", "GODEBUG=tlsdemote256ecc=0"}
 	cmd.Stdout, cmd.Stderr = &v.serial, os.Stderr
 	cmd.WaitDelay = time.Second
 	cmd.ExtraFiles = []*os.File{cfile, afile}
