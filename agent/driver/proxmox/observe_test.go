@@ -93,6 +93,16 @@ func childrenOf(t *testing.T) []string {
 	return all
 }
 
+// awaitAnswerOfQEMU observes the host's only VM until its power state is known. On a busy machine, an answer may come too late.
+func awaitAnswerOfQEMU(t *testing.T, h *host) (vm *homelabv1.VirtualMachine) {
+	t.Helper()
+	eventually(t, "QEMU answers", func() bool {
+		vm = observeOnlyVM(t, h.driver())
+		return vm.GetPower() != homelabv1.Power_POWER_UNSPECIFIED
+	})
+	return vm
+}
+
 func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 	h := newHost(t)
 	h.createGuests(1, 1)
@@ -102,15 +112,16 @@ func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 		}
 	}
 
-	vm := observeOnlyVM(t, h.driver())
+	var vm *homelabv1.VirtualMachine
+	eventually(t, "the guest agent answers", func() bool {
+		vm = awaitAnswerOfQEMU(t, h)
+		return vm.GetGuestAgent().GetTruth() == homelabv1.Truth_TRUTH_YES
+	})
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("running: power = %v, want running", got)
 	}
 	if got := vm.GetPowerReason(); got != "" {
 		t.Errorf("running: power reason = %q, want none", got)
-	}
-	if got := vm.GetGuestAgent(); got.GetTruth() != homelabv1.Truth_TRUTH_YES {
-		t.Errorf("guest agent = %v, want yes", got)
 	}
 	if got, want := vm.GetAddresses(), []string{"192.168.4.212"}; !slices.Equal(got, want) {
 		t.Errorf("guest agent: addresses = %q, want %q", got, want)
@@ -118,7 +129,7 @@ func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 
 	for _, status := range []string{"paused", "io-error", "internal-error", "guest-panicked"} {
 		side("status-201", status)
-		vm := observeOnlyVM(t, h.driver())
+		vm := awaitAnswerOfQEMU(t, h)
 		if got := vm.GetPower(); got != homelabv1.Power_POWER_PAUSED {
 			t.Errorf("%s: power = %v, want paused", status, got)
 		}
@@ -129,7 +140,7 @@ func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 
 	side("status-201", "running")
 	side("mute-qga-201", "yes")
-	vm = observeOnlyVM(t, h.driver())
+	vm = awaitAnswerOfQEMU(t, h)
 	if got := vm.GetPower(); got != homelabv1.Power_POWER_RUNNING {
 		t.Errorf("guest agent mute: power = %v, want running", got)
 	}
@@ -139,7 +150,7 @@ func TestPowerComesFromProcessAndQEMU(t *testing.T) {
 
 	text := h.read(h.configPath(201))
 	h.write(h.configPath(201), strings.Replace(text, "agent: ", "#agent: ", 1))
-	vm = observeOnlyVM(t, h.driver())
+	vm = awaitAnswerOfQEMU(t, h)
 	if got := vm.GetGuestAgent(); got.GetTruth() != homelabv1.Truth_TRUTH_UNKNOWN {
 		t.Errorf("not configured: guest agent = %v, want unknown", got)
 	}
