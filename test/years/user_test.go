@@ -269,8 +269,22 @@ func (w *world) followFixes(output string) {
 	for _, line := range w.listFixes(output) {
 		if !slices.Contains(typed, line) {
 			typed = append(typed, line)
-			w.hlctl(line)
+			w.typeFix(line)
 		}
+	}
+}
+
+// typeFix types a command. If the command asks for the name of a guest that has no data to lose, the user confirms it. It waits.
+func (w *world) typeFix(line string) {
+	asked := givesUp.FindStringSubmatch(w.hlctl(line).output)
+	if asked == nil || givesUp.MatchString(line) {
+		return
+	}
+
+	agrees := false
+	w.withLock(func() { agrees = w.oracle.MayGiveUp(asked[1]) })
+	if agrees {
+		w.hlctl(line + " --destroy " + asked[1])
 	}
 }
 
