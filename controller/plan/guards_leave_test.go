@@ -180,3 +180,29 @@ func TestRecordedDatastoreCountsOnlyWhileItsServerMayExist(t *testing.T) {
 		})
 	}
 }
+
+func TestRemovedServerStaysOutWhileTheClusterIsDown(t *testing.T) {
+	for name, isAdopted := range map[string]bool{"created": false, "adopted": true} {
+		t.Run(name, func(t *testing.T) {
+			s := mixedStory(t)
+			s.editRecord("k3s-3", func(r *records.Guest) {
+				r.Joined = false
+				r.Removed = true
+				r.Role = spec.RoleServer
+				r.TrackedSinceCreation = !isAdopted
+			})
+			s.stop("k3s-3")
+			s.stop("k3s-2")
+			s.silenceCluster()
+
+			var voters []string
+			for _, g := range s.assess().Quorum.Voters {
+				voters = append(voters, g.Name)
+			}
+			expect.DeepEqual(t, "voters", voters, []string{"k3s-1", "k3s-2"})
+
+			s.ask(assess.OpStart, "k3s-3")
+			expect.Contains(t, s.plan().String(), "could form a second cluster")
+		})
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/homeiac/homelab/controller/plan/assess/cluster"
 	"github.com/homeiac/homelab/controller/plan/blocker"
 	"github.com/homeiac/homelab/controller/plan/inventory"
+	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
 	"github.com/homeiac/homelab/internal/k3s"
@@ -229,7 +230,10 @@ func (st *State) IsRemovedServerWithData(g *Guest) bool {
 		node, member := c.NodeAndEtcdMember(g.ClusterGuest())
 		return node == nil && member == nil
 	}
-	return !g.Record.Lifecycle().InCluster() && g.Record.Recreating && g.FullyRecorded() // without the cluster, only our own removal is known
+
+	// Without the cluster, only our own removals are known.
+	life := g.Record.Lifecycle()
+	return life.Membership == records.RemovedFromCluster || (!life.InCluster() && g.Record.Recreating && g.FullyRecorded())
 }
 
 // JoinsExisting reports whether the Spec's cluster was created elsewhere (k3s.existing).

@@ -41,9 +41,11 @@ func (g *Guest) HasClusterData() bool {
 	if !g.Want.IsServer() || hasDiscardedClusterData(g.Record, g.Probe.GetK3S()) {
 		return false
 	}
-	mayHaveVM := g.VM != nil || (g.Situation == Unseen && g.Record.Lifecycle().VM == records.HasVM)
-	mayHaveJoined := mayHaveVM && !g.Record.TrackedSinceCreation && !g.Want.IsStandby() // its record is incomplete
-	return g.Record.Lifecycle().InCluster() || fact.IsYes(g.Probe.GetK3S().GetServerData()) || mayHaveJoined
+	life := g.Record.Lifecycle()
+	mayHaveVM := g.VM != nil || (g.Situation == Unseen && life.VM == records.HasVM)
+	isUnrecorded := !g.Record.TrackedSinceCreation && life.Membership != records.RemovedFromCluster
+	mayHaveJoined := mayHaveVM && isUnrecorded && !g.Want.IsStandby()
+	return life.InCluster() || fact.IsYes(g.Probe.GetK3S().GetServerData()) || mayHaveJoined
 }
 
 func votersOf(st *State) (voters []*Guest) {
