@@ -62,6 +62,32 @@ func TestGoalThatWasCancelledAfterTheLastCheckDoesNotRun(t *testing.T) {
 	f.mustBeOutdated()
 }
 
+// A check that began during the goal's last run ends after it.
+func TestGoalThatHasEndedSinceTheLastCheckIsNotResumed(t *testing.T) {
+	t.Parallel()
+	f, c := interruptedUpdate(t)
+	sp := must(c.LastSpec(t.Context()))
+	outdated := must(c.ReadState(t.Context(), sp, rpc.ProbeGuests))
+	c.reconcileOnce(t)
+	f.mustBeOutdated()
+
+	f.whileInspecting = func() { t.Error("the machines of the ended goal were inspected") }
+	f.clock.advance(time.Minute)
+	c.reconciler.Reconcile(t.Context(), sp, outdated)
+	c.reconciler.Wait()
+	expect.DeepEqual(t, "results of the resumptions", c.listResumptions(t), []string{"ok"})
+}
+
+func (r *testController) listResumptions(t *testing.T) (results []string) {
+	t.Helper()
+	for _, entry := range must(r.Store.Audit.Latest(t.Context(), 100, time.Time{}, "")) {
+		if entry.Resumes {
+			results = append(results, entry.Result)
+		}
+	}
+	return results
+}
+
 func TestUpdateOfAnotherHostLeavesAnInterruptedUpdateOpen(t *testing.T) {
 	t.Parallel()
 	f, c := interruptedUpdate(t)

@@ -22,10 +22,11 @@ import (
 //
 // Apply calls send with one response at a time, and not again after an error. A slow send does not delay the run.
 func (r *Reconciler) Apply(ctx context.Context, req request.Request, send func(*controllerv1.ApplyResponse) error) error {
-	return r.runStages(ctx, request.Stage{Request: req, Number: 1}, send)
+	return r.runStages(ctx, request.Stage{Request: req, Number: 1}, func() error { return nil }, send)
 }
 
-func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send func(*controllerv1.ApplyResponse) error) error {
+// runStages calls admitted once no other run is in the request's way, and runs no stage if that call fails.
+func (r *Reconciler) runStages(ctx context.Context, first request.Stage, admitted func() error, send func(*controllerv1.ApplyResponse) error) error {
 	first.ID = cmp.Or(first.GoalID, rand.Text())
 	req := first.Request
 	r.runs.Add(1)
@@ -69,6 +70,9 @@ func (r *Reconciler) runStages(ctx context.Context, first request.Stage, send fu
 		if err := tracker.claimInterruptedGoal(ctx, req); err != nil {
 			return err
 		}
+	}
+	if err := admitted(); err != nil {
+		return err
 	}
 
 	output := &requestOutput{put: responses.Put}

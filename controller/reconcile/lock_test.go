@@ -10,8 +10,10 @@ import (
 	"github.com/homeiac/homelab/controller/engine"
 	"github.com/homeiac/homelab/controller/fleet"
 	"github.com/homeiac/homelab/controller/fleettest"
+	"github.com/homeiac/homelab/controller/request"
 	"github.com/homeiac/homelab/controller/store"
 	"github.com/homeiac/homelab/internal/errdefs"
+	"github.com/homeiac/homelab/internal/link/rpc"
 )
 
 // newLockedReconciler returns a Reconciler without agents, and the run lock, which holder has taken.
@@ -77,4 +79,18 @@ func TestCommandWaitsForHousekeepingOfAnyLength(t *testing.T) {
 		t.Fatal(err)
 	}
 	lock.Unlock()
+}
+
+// Two controllers can find the same goal interrupted. The entry of the slower one would hide the goal's result.
+func TestAttemptThatFindsTheLockTakenIsNotAudited(t *testing.T) {
+	t.Parallel()
+	r, _ := newLockedReconciler(t, "admin@laptop", true)
+	r.hooks.Audit = func(context.Context, store.AuditEntry) (func(rpc.Outcome), error) {
+		return nil, errors.New("the attempt was audited")
+	}
+
+	err := r.runAudited(t.Context(), ByGoal, nil, request.Stage{Resumed: true})
+	if !errors.Is(err, errdefs.ErrBusy) {
+		t.Errorf("error = %v, want ErrBusy", err)
+	}
 }

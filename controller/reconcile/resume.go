@@ -29,7 +29,7 @@ func (r *Reconciler) taskOfGoal(id string) *task {
 // it stops before it destroys or interrupts anything that was not confirmed.
 func (r *Reconciler) resumeGoal(ctx context.Context, g *goal.Goal, sp *spec.Spec, w fleet.State) (hasStarted bool) {
 	t := r.taskOfGoal(g.ID)
-	if t.running.Load() || w.Paused != "" || !r.isIdle(ctx, g.ID) {
+	if t.running.Load() || w.Paused != "" || !r.isInterrupted(ctx, w.SpecID(), g.ID) {
 		return false
 	}
 
@@ -78,6 +78,16 @@ func (r *Reconciler) resumeGoal(ctx context.Context, g *goal.Goal, sp *spec.Spec
 		return 0
 	})
 	return true
+}
+
+// isInterrupted reports whether a goal is stored although no run works on it. It reads the record last, because a run that has
+// ended since the check has removed that record.
+func (r *Reconciler) isInterrupted(ctx context.Context, id store.SpecID, goalID string) bool {
+	if !r.isIdle(ctx, goalID) {
+		return false
+	}
+	isStored, err := r.fleet.Store.Goals.Has(ctx, id, goalID)
+	return err == nil && isStored
 }
 
 // postponeGoal records why an interrupted goal cannot resume yet.

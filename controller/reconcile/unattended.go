@@ -23,18 +23,19 @@ func (r *Reconciler) runUnattended(ctx context.Context, by, what string, sp *spe
 	return r.runAudited(context.WithoutCancel(ctx), by, p, stage)
 }
 
-// runAudited runs a stage and those that follow it. p is its expected plan, for the audit log.
+// runAudited runs a stage and those that follow it. p is its expected plan, for the audit log. An attempt that another run has forestalled
+// gets no entry, because the last entry of a goal counts as the result of its command.
 func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Plan, first request.Stage) error {
 	ctx, outcome := rpc.WithAuditNotes(ctx)
-	endAudit, err := r.hooks.Audit(ctx, store.AuditEntry{Method: by, On: engine.AuditTargets(p), Goal: first.GoalID, Resumes: first.Resumed})
-	if err != nil {
-		r.fleet.Log.Warn("run without a person", "by", by, "error", err)
+	var endAudit func(rpc.Outcome)
+	beginAudit := func() (err error) {
+		endAudit, err = r.hooks.Audit(ctx, store.AuditEntry{Method: by, On: engine.AuditTargets(p), Goal: first.GoalID, Resumes: first.Resumed})
 		return err
 	}
 
 	state := ""
 	failure := ""
-	err = r.runStages(ctx, first, func(resp *controllerv1.ApplyResponse) error {
+	err := r.runStages(ctx, first, beginAudit, func(resp *controllerv1.ApplyResponse) error {
 		if event := resp.GetEvent(); event.GetKind() == homelabv1.EventKind_EVENT_KIND_STEP_FAILED {
 			failure = remediation.TextIn(event).WithoutFixes()
 		}
@@ -43,7 +44,9 @@ func (r *Reconciler) runAudited(ctx context.Context, by string, p *homelabv1.Pla
 		}
 		return nil
 	})
-	endAudit(outcome(err))
+	if endAudit != nil {
+		endAudit(outcome(err))
+	}
 
 	switch {
 	case err != nil:
