@@ -219,6 +219,9 @@ func (f *Fleet) ObserveWithRecords(ctx context.Context, sp *spec.Spec, mem Store
 	}
 
 	w.CorrectedGuests = append(w.CorrectedGuests, correct.FromProbes(f.Desired(sp, w), Observed(sp, w))...)
+	if persist {
+		f.storeJoins(ctx, mem.Guests, w.Guests)
+	}
 	f.TrackGuests(ctx, sp, &w, persist)
 	return w
 }

@@ -223,8 +223,6 @@ func (f *Fleet) markHealthy(w *State, name string, settledRestore time.Time) (we
 		if stored.UUID != rec.UUID || stored.Generation != rec.Generation {
 			return errNothingNew // the record is not stored yet, or belongs to another VM by now
 		}
-		// An adopted node has no join step, and the correction by its probe is stored only by the next run.
-		stored.Joined = stored.Joined || (rec.Joined && stored.ReadyAt.IsZero())
 		mark(stored)
 		return nil
 	}

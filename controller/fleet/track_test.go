@@ -91,20 +91,6 @@ func TestLastReportedStateInAnEventLog(t *testing.T) {
 	}
 }
 
-func TestFirstHealthOfAnAdoptedNodeStoresItsMembership(t *testing.T) {
-	f := &Fleet{Now: func() time.Time { return fleettest.Noon }}
-	for hasLeft, stored := range map[bool]records.Guest{false: {UUID: "u"}, true: {UUID: "u", ReadyAt: fleettest.Noon}} {
-		var w State
-		w.Guests = map[string]records.Guest{"k3s-1": {UUID: "u", Joined: true}}
-		if err := f.markHealthy(&w, "k3s-1", time.Time{})(&stored); err != nil {
-			t.Fatal(err)
-		}
-		if stored.Joined == hasLeft {
-			t.Errorf("after the node has left: %t, joined = %t", hasLeft, stored.Joined)
-		}
-	}
-}
-
 func TestStartsAreForgottenUnlessARunHasChangedTheRecord(t *testing.T) {
 	start := records.Attempt{Action: homelabv1.Action_ACTION_START}
 	reset := records.Attempt{Action: homelabv1.Action_ACTION_RESET}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
+	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/action"
 	"github.com/homeiac/homelab/internal/errdefs"
 	"github.com/homeiac/homelab/internal/remediation"
@@ -85,6 +86,14 @@ func (r *Guest) MarkHealthy(now time.Time) bool {
 		r.ReadyAt = now
 	}
 	return true
+}
+
+// MarkJoined records that a guest works as a node of the cluster, although no step has joined it.
+func (r *Guest) MarkJoined(role spec.Role) {
+	r.Joined = true
+	r.OlderCopy = false
+	r.EarlierNode = ""
+	r.Role = role
 }
 
 // ForgetStarts removes the starts from the guest's repair attempts.
