@@ -206,3 +206,16 @@ func TestRemovedServerStaysOutWhileTheClusterIsDown(t *testing.T) {
 		})
 	}
 }
+
+func TestServerOnARemovedHostIsNotGivenUpWhileTheQuorumNeedsIt(t *testing.T) {
+	s := mixedStory(t)
+	s.lose("k3s-3")
+	s.editRecord("k3s-3", func(r *records.Guest) { r.Host = "pve9" })
+	s.want.Removed = map[string]bool{"pve9": true}
+	s.editMember("k3s-3", func(m *homelabv1.EtcdMember) { m.Healthy = fact.Yes("") })
+	expect.Contains(t, s.plan().String(), "power pve9 off")
+
+	s.removeMember("k3s-2")
+	expect.Contains(t, s.plan().String(), "etcd needs VM")
+	expect.Absent(t, s.plan().String(), "power pve9 off")
+}

@@ -287,18 +287,25 @@ func rollBackTemplate(p *planner, open *assess.Intent, cause Cause) *Decision {
 // The rules for guests whose VMs were lost with a removed host. hlctl hosts remove stops no VM, so they first look for
 // signs that the VM still runs.
 
-// checkLostVMIsOff refuses to go on without a lost VM while its host is on, or the cluster hears from it.
+// checkLostVMIsOff refuses to go on without a lost VM while its host is on, or the cluster hears from it. It does not advise
+// stopping a server that the quorum needs.
 func checkLostVMIsOff(p *planner, g *assess.Guest) blocker.Reason {
 	old := g.Lost
 	if old == nil {
 		return blocker.Reason{}
 	}
 	again := remediation.AddHost.To("to manage that host again", "root@ADDRESS")
+	l, _ := p.CheckLeave(g)
+	if stopped := p.Cluster.Tally().WithStopped(l.Member); l.Votes() && fact.IsYes(l.Member.GetHealthy()) && !stopped.HasQuorum() {
+		return blocker.Refused(fmt.Sprintf("etcd needs VM %d on the removed host %s: without that VM, %s", old.VMID, old.Host, stopped.ForecastText())).With(
+			again, remediation.Manual("to continue without the VM, first repair or add another server").FollowedBy(remediation.Apply.To("then")))
+	}
+
 	if old.HostRuns {
 		return blocker.Refused(fmt.Sprintf("VM %d is on %s, which was removed but is still running", old.VMID, old.Host)).With(
 			again, remediation.OnHost(old.Host, "to continue without the VM, power off that host; or", "qm stop %d; qm destroy %[1]d", old.VMID))
 	}
-	if l, _ := p.CheckLeave(g); p.InCluster(g) && !l.IsDead() {
+	if p.InCluster(g) && !l.IsDead() {
 		return blocker.Refused(fmt.Sprintf("VM %d is on %s, which was removed, but the node is still active in the cluster", old.VMID, old.Host)).With(
 			again, remediation.Manual("to continue without the VM, power "+old.Host+" off").FollowedBy(remediation.Apply.To("and after a minute")))
 	}
