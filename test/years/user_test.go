@@ -226,6 +226,7 @@ var (
 		`(?m)hlctl ((?:resume|guests (?:start|adopt|recreate|undo)|hosts undrain|k3s (?:join|rejoin)|orphans --delete)[-a-z0-9 .]*)(?:$|[;,])`)
 	// namesOldVM matches the advice to get rid of a VM that a removed host has started again.
 	namesOldVM = regexp.MustCompile(`must\s+not\s+run|other\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
+	needsOldVM = regexp.MustCompile(`etcd\s+needs\s+VM`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
 	setsK3s    = regexp.MustCompile(`set\s+k3s\.version\s+to\s+v1\.35\.(\d+)`)
 	setsVMID   = regexp.MustCompile(`set\s+guests\.(\S+)\.vmid\s+to\s+a\s+free`)
@@ -237,13 +238,7 @@ var (
 
 // followFixes types the fixes in an output, but none that gives up data which a disk or an archive has. It waits.
 func (w *world) followFixes(output string) {
-	if namesOldVM.MatchString(output) {
-		w.withLock(w.stopJobsOfRemovedHosts)
-		time.Sleep(time.Minute)
-		w.withLock(w.destroyOldVMs)
-		time.Sleep(time.Minute)
-	}
-
+	w.giveUpOldVMs(output)
 	w.withLock(func() { w.followFixesOnHosts(output) })
 	w.awaitCalm()
 
@@ -272,6 +267,21 @@ func (w *world) followFixes(output string) {
 			w.typeFix(line)
 		}
 	}
+
+	if needsOldVM.MatchString(output) { // the other fixes may have brought back a server
+		w.giveUpOldVMs(w.apply(mainSpec).output)
+	}
+}
+
+// giveUpOldVMs follows the advice to destroy the VMs of a removed host. It waits.
+func (w *world) giveUpOldVMs(output string) {
+	if !namesOldVM.MatchString(output) || needsOldVM.MatchString(output) {
+		return
+	}
+	w.withLock(w.stopJobsOfRemovedHosts)
+	time.Sleep(time.Minute)
+	w.withLock(w.destroyOldVMs)
+	time.Sleep(time.Minute)
 }
 
 // typeFix types a command. If the command asks for the name of a guest that has no data to lose, the user confirms it. It waits.
@@ -383,6 +393,7 @@ func (w *world) restoreDeletedFile(e *entry) {
 		if w.hlctl(file.command+from).code == 0 {
 			break
 		}
+		time.Sleep(20 * time.Minute) // an update in the window may be at work on the guest
 		w.awaitCalm()
 	}
 	w.withLock(func() { w.oracle.FinishFileRestore(e.name, file.number) })
