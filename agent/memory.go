@@ -60,22 +60,20 @@ type mapping struct{ from, to uintptr }
 // unchangedMappings returns the read-only mappings of file that have no modified pages. A loader or
 // a debugger may have written to a mapping, and releasing it would lose that change.
 func unchangedMappings(smaps, file string) (all []mapping) {
+	ending := " " + file + "\n"
 	var m mapping
 	readOnly := false
 	for line := range strings.Lines(smaps) {
-		var next mapping
-		var access string
-		if _, err := fmt.Sscanf(line, "%x-%x %s", &next.from, &next.to, &access); err == nil {
-			m = next
-			readOnly = strings.HasPrefix(access, "r-") && strings.HasSuffix(line, " "+file+"\n")
-		}
-
-		key, size, _ := strings.Cut(line, ":")
-		if (key == "Anonymous" || key == "Swap") && strings.TrimSpace(size) != "0 kB" {
+		switch key, size, _ := strings.Cut(line, ":"); {
+		case strings.HasSuffix(line, ending):
+			var access string
+			_, err := fmt.Sscanf(line, "%x-%x %s", &m.from, &m.to, &access)
+			readOnly = err == nil && strings.HasPrefix(access, "r-")
+		case (key == "Anonymous" || key == "Swap") && strings.TrimSpace(size) != "0 kB":
 			readOnly = false
-		}
-		if key == "VmFlags" && readOnly {
+		case key == "VmFlags" && readOnly: // the last line of a mapping
 			all = append(all, m)
+			readOnly = false
 		}
 	}
 	return all
