@@ -226,7 +226,9 @@ var (
 		`(?m)hlctl ((?:resume|guests (?:start|adopt|recreate|undo)|hosts undrain|k3s (?:join|rejoin)|orphans --delete)[-a-z0-9 .]*)(?:$|[;,])`)
 	// namesOldVM matches the advice to get rid of a VM that a removed host has started again.
 	namesOldVM = regexp.MustCompile(`must\s+not\s+run|other\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
+	// needsOldVM matches the refusal to go on without such a VM, which is a server that the quorum needs.
 	needsOldVM = regexp.MustCompile(`etcd\s+needs\s+VM`)
+	asksToWait = regexp.MustCompile(`run\s+the\s+command\s+again\s+later`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
 	setsK3s    = regexp.MustCompile(`set\s+k3s\.version\s+to\s+v1\.35\.(\d+)`)
 	setsVMID   = regexp.MustCompile(`set\s+guests\.(\S+)\.vmid\s+to\s+a\s+free`)
@@ -390,10 +392,13 @@ func (w *world) restoreDeletedFile(e *entry) {
 	}
 
 	for _, from := range []string{"", " --from " + file.archive, " --from " + file.archive} {
-		if w.hlctl(file.command+from).code == 0 {
+		result := w.hlctl(file.command + from)
+		if result.code == 0 {
 			break
 		}
-		time.Sleep(20 * time.Minute) // an update in the window may be at work on the guest
+		if asksToWait.MatchString(result.output) { // an update in the window may be at work on the guest
+			time.Sleep(20 * time.Minute)
+		}
 		w.awaitCalm()
 	}
 	w.withLock(func() { w.oracle.FinishFileRestore(e.name, file.number) })
