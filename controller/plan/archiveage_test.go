@@ -168,6 +168,20 @@ func TestBackupAgeHoldsWhateverTheStoragesDo(t *testing.T) {
 	}
 }
 
+func TestBackupOfANightlyJobIsOverdueAfterThreeDays(t *testing.T) {
+	for age, want := range map[time.Duration]problem.Kind{3*day - time.Hour: "", 3*day + time.Hour: problem.VMBackupsStopped} {
+		s := newOldVolumeStory(t)
+		s.host.BackupJobs = []*homelabv1.BackupJob{{Id: "nightly", Storage: "nas", Vmids: []int32{202}, Schedule: "02:00"}}
+		s.list.Listed = s.now
+		for night := range time.Duration(3) {
+			s.addArchive(age + night*day)
+		}
+
+		s.observe()
+		expect.Equal(t, age.String(), s.backupProblem(), want)
+	}
+}
+
 func TestFreshBackupOnTheSameHostHidesNoOverdueOne(t *testing.T) {
 	s := newOldVolumeStory(t, 60, 61, 62)
 	s.host.Storages = append(s.host.Storages, &homelabv1.Storage{Name: "usb", Content: []string{"backup"}})

@@ -15,8 +15,11 @@ const (
 	// irregularLimit is the age limit for backups without a clear interval. It allows for a monthly job.
 	irregularLimit = 35 * 24 * time.Hour
 	// ageSlack is how late a backup may be, after two intervals.
-	ageSlack     = 36 * time.Hour
-	nightlyLimit = 2*24*time.Hour + ageSlack
+	ageSlack = 36 * time.Hour
+	// weekendLimit allows for a job that runs only on working days.
+	weekendLimit = 2*24*time.Hour + ageSlack
+	// nightlyLimit is the age limit for a job whose schedule is known to be daily.
+	nightlyLimit = 3 * 24 * time.Hour
 	// silenceLimit is how much longer a storage that does not answer may have a backup that nobody has seen.
 	silenceLimit = 7 * 24 * time.Hour
 )
@@ -85,7 +88,7 @@ func ageLimit(times []time.Time) time.Duration {
 	before := times[1].Sub(times[2])
 	limit := 2*last + ageSlack
 	if day := times[0].UTC().Weekday(); day == time.Friday || day == time.Saturday {
-		limit = max(limit, nightlyLimit) // the weekend
+		limit = max(limit, weekendLimit)
 	}
 
 	regular := min(last, before) >= shortest && max(last, before) < 8*min(last, before)
