@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -65,7 +66,7 @@ type file struct {
 }
 
 func TestLayout(t *testing.T) {
-	files := parseGoFiles(t, "..")
+	files := parseGoFiles(t)
 	if len(files) < 20 {
 		t.Fatalf("only %d Go files: this looks at the wrong place", len(files))
 	}
@@ -213,9 +214,18 @@ func usedSelectors(f file, pkg string, names []string) []string {
 	return found
 }
 
-// parseGoFiles reads all Go files below root but the generated ones.
-func parseGoFiles(t *testing.T, root string) []file {
+// parseGoFiles returns all Go files of the repository but the generated ones. The tests share the result, and must not change it.
+func parseGoFiles(t *testing.T) []file {
 	t.Helper()
+	files, err := parseGoFilesOnce()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+var parseGoFilesOnce = sync.OnceValues(func() ([]file, error) {
+	const root = ".."
 	var files []file
 	set := token.NewFileSet()
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
@@ -247,11 +257,8 @@ func parseGoFiles(t *testing.T, root string) []file {
 		files = append(files, f)
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return files
-}
+	return files, err
+})
 
 func parseSource(set *token.FileSet, name string, src []byte) (file, error) {
 	tree, err := parser.ParseFile(set, name, src, parser.ParseComments)

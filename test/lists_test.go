@@ -14,7 +14,7 @@ import (
 func findTestFolders(t *testing.T) map[string]string {
 	t.Helper()
 	folders := map[string]string{}
-	for _, f := range parseGoFiles(t, "..") {
+	for _, f := range parseGoFiles(t) {
 		for _, decl := range f.ast.Decls {
 			if fn, ok := decl.(*ast.FuncDecl); ok && f.test {
 				folders[fn.Name.Name] = f.dir
@@ -76,7 +76,7 @@ func TestEveryTestHasASchedule(t *testing.T) {
 	inCI := []string{"race", "!race", "unix"}
 	const recorder = "manual" // writes a fixture, and checks nothing
 	scheduled := scheduledTargets(t)
-	for _, f := range parseGoFiles(t, "..") {
+	for _, f := range parseGoFiles(t) {
 		if !f.test || len(f.ast.Comments) == 0 {
 			continue
 		}

@@ -88,7 +88,7 @@ var (
 
 // The system tests take long, so a reworded message must fail here first.
 func TestSystemTestsExpectOnlyPhrasesOfTheProduct(t *testing.T) {
-	files := parseGoFiles(t, "..")
+	files := parseGoFiles(t)
 	product := collectProductMessages(t, files)
 	expected := collectExpectedPhrases(files)
 	if len(expected) < 200 {
