@@ -64,17 +64,11 @@ func (t *goalTracker) end(last request.Stage, o goal.Outcome) *request.Stage {
 		t.fleet.Log.Warn("end of the goal not stored", "error", err)
 	}
 	t.stored = nil
-	if goal.After(o) == goal.Open || last.Options.Op.Returns() {
+	if goal.After(o) == goal.Open || o.IsSuccess() || last.Options.Op.Returns() {
 		return nil
 	}
 
-	var next *request.Stage
-	var err error
-	if o.IsSuccess() {
-		err = t.releaseGuests()
-	} else {
-		next, err = t.planReturn(last, o)
-	}
+	next, err := t.planReturn(last, o)
 	if err != nil { // the next check returns the guests
 		t.fleet.Log.Warn("records not read at the end of a request", "error", err)
 	}
@@ -104,17 +98,23 @@ func (t *goalTracker) storeEnd(last request.Stage, o goal.Outcome) error {
 	return t.fleet.Store.Goals.Replace(t.life, t.lock.Held(), t.at, t.at, g)
 }
 
-// releaseGuests ends the outages of a request that has done all its work.
-func (t *goalTracker) releaseGuests() error {
-	if t.lock.Held() == nil { // only long steps have run
-		return nil
+// releaseGuests ends the outages of a request that has done all that it could. A guest that the last plan has refused or skipped keeps
+// its outage, so that a later check brings the guest back.
+func (t *goalTracker) releaseGuests(res engine.Result) {
+	onlyLongStepsRan := t.lock.Held() == nil
+	if onlyLongStepsRan || res.Stage.Options.Op.Returns() {
+		return
 	}
 
+	blocked := goal.BlockedGuests(res.Plan)
 	all, err := t.fleet.Store.Guests.All(t.life)
 	for name, rec := range all {
-		if rec.Outage.Owner == t.id && err == nil {
+		isOwed := blocked[name] && rec.IsOutOfService()
+		if rec.Outage.Owner == t.id && !isOwed && err == nil {
 			_, _, err = t.fleet.Store.Guests.Write(t.life, t.lock.Held(), records.EndOutage(name, t.id))
 		}
 	}
-	return err
+	if err != nil { // the next check ends the outages
+		t.fleet.Log.Warn("outages not ended at the end of a request", "error", err)
+	}
 }

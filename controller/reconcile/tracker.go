@@ -93,7 +93,10 @@ func (t *goalTracker) Advance(res engine.Result) *request.Stage {
 			t.dismissSupersededGoals(res.State.Specs.Set)
 		}
 		res.Stage.Approval = goal.RemainingApproval(res.Stage.Approval, res.Succeeded)
-		return t.end(res.Stage, o)
+		next = t.end(res.Stage, o)
+		if o.IsSuccess() {
+			t.releaseGuests(res)
+		}
 	case t.IsStored():
 		if err := t.storeStage(t.life, *next, nil); err != nil {
 			t.fleet.Log.Warn("goal not stored", "error", err)
