@@ -69,13 +69,32 @@ func (st *State) kinshipWithoutMarker(a *homelabv1.Archive, vm lineage, afterCre
 	return ofThisVM
 }
 
+// savedVM is what all archives of one VM have in common.
+type savedVM struct {
+	vmid         int32
+	uuid, marker string
+}
+
+// markerReading is a result of readMarker.
+type markerReading struct {
+	guest string
+	owner inventory.Ownership
+}
+
 // readMarker returns the guest that an archive's marker names, and whether this fleet has written that marker.
 func (st *State) readMarker(a *homelabv1.Archive) (guest string, owner inventory.Ownership) {
-	m, _ := mark.Parse(a.GetMark())
-	if mark.IsRetired(a.GetMark()) {
-		return m.Guest, inventory.Ownership{Why: "it was retired"}
+	vm := savedVM{a.GetVmid(), a.GetUuid(), a.GetMark()}
+	if known, ok := st.markers[vm]; ok {
+		return known.guest, known.owner
 	}
-	return m.Guest, st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: a.GetVmid(), Uuid: a.GetUuid(), Mark: a.GetMark()}, m.Guest)
+
+	m, _ := mark.Parse(vm.marker)
+	owner = inventory.Ownership{Why: "it was retired"}
+	if !mark.IsRetired(vm.marker) {
+		owner = st.Desired.VerifyMark(&homelabv1.VirtualMachine{Vmid: vm.vmid, Uuid: vm.uuid, Mark: vm.marker}, m.Guest)
+	}
+	st.markers[vm] = markerReading{m.Guest, owner}
+	return m.Guest, owner
 }
 
 // hasOwnMarker reports whether this fleet has written an archive's marker for the archive's VMID.

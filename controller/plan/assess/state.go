@@ -82,6 +82,7 @@ type State struct {
 	holds          map[*Guest]map[string]hold    // for holdsOf
 	storageSites   map[storageOfHost]storageSite // for locateStorage
 	services       map[*inventory.Host][]Service // for ServicesOf
+	markers        map[savedVM]markerReading     // for readMarker
 
 	// Nodes share these files, so each is parsed once.
 	k3sSettings k3s.SettingsCache
@@ -100,6 +101,7 @@ func Of(want Desired, seen Observed, now time.Time) *State {
 	st.blockedUpdates = sync.OnceValue(func() []BlockedUpdate { return findBlockedUpdates(st) })
 	st.coverage = sync.OnceValue(func() judgedVolumes { return judgeVolumes(st) })
 	st.retiredVMs = sync.OnceValue(st.RetiredVMs)
+	st.markers = map[savedVM]markerReading{}
 	st.Desired.Archives = st.separateStaleArchives()
 	st.holds = map[*Guest]map[string]hold{}
 	st.storageSites = map[storageOfHost]storageSite{}
