@@ -11,6 +11,7 @@ import (
 	"github.com/homeiac/homelab/controller/records"
 	homelabv1 "github.com/homeiac/homelab/gen/homelab/v1"
 	"github.com/homeiac/homelab/internal/fact"
+	"github.com/homeiac/homelab/internal/pve/parse"
 	"github.com/homeiac/homelab/internal/spec"
 	"github.com/homeiac/homelab/internal/text/human"
 	"github.com/homeiac/homelab/internal/xslices"
@@ -106,10 +107,20 @@ func hostToLeave(st *State, g *Guest) *inventory.Host {
 	}
 
 	from := st.Fleet.Hosts[there[0].Host]
-	if from == nil || !from.Want.Enabled || (from.Name != g.Record.Host && !mayStartAfterMigration(st, g, from, there[0].VM)) {
+	if from == nil || !from.Want.Enabled {
 		return nil
 	}
-	return from
+	if from.Name == g.Record.Host || mayStartAfterMigration(st, g, from, there[0].VM) || hasNewHostSinceRestore(g, there[0]) {
+		return from
+	}
+	return nil
+}
+
+// hasNewHostSinceRestore reports whether a lost VM was restored on one new host, and the Spec names another new host before the VM's first
+// start. A restore does not change the record.
+func hasNewHostSinceRestore(g *Guest, at inventory.Place) bool {
+	isRestored := at.VM.GetPower() == homelabv1.Power_POWER_STOPPED && at.VM.GetLastStop().GetType() == parse.RestoreTask
+	return isRestored && at.VM.GetVmid() == g.Record.VMID && g.Want.Host != g.Record.Host && g.Record.Move.ID == ""
 }
 
 // mayStartAfterMigration reports whether a repair or a return looks after a stopped VM on the host to which its owner has migrated it.
