@@ -289,8 +289,7 @@ func (w *world) undoWipe(e *entry) {
 		return
 	}
 
-	if w.hlctl(command).code != 0 { // the nightly job may have begun
-		w.awaitCalm()
+	if !w.tryRestore(command) {
 		w.hlctl(command)
 	}
 	w.withLock(func() { w.oracle.FinishFolderRestore(e.name) })

@@ -392,16 +392,25 @@ func (w *world) restoreDeletedFile(e *entry) {
 	}
 
 	for _, from := range []string{"", " --from " + file.archive, " --from " + file.archive} {
-		result := w.hlctl(file.command + from)
-		if result.code == 0 {
+		if w.tryRestore(file.command + from) {
 			break
 		}
-		if asksToWait.MatchString(result.output) { // an update in the window may be at work on the guest
-			time.Sleep(20 * time.Minute)
-		}
-		w.awaitCalm()
 	}
 	w.withLock(func() { w.oracle.FinishFileRestore(e.name, file.number) })
+}
+
+// tryRestore reports whether a restore succeeds. Otherwise it waits until a further attempt makes sense.
+func (w *world) tryRestore(line string) bool {
+	result := w.hlctl(line)
+	if result.code == 0 {
+		return true
+	}
+
+	if asksToWait.MatchString(result.output) { // an update in the window may be at work on the guest
+		time.Sleep(20 * time.Minute)
+	}
+	w.awaitCalm() // the nightly job may have begun
+	return false
 }
 
 // chooseDeletedFile waits.
