@@ -228,7 +228,7 @@ var (
 	namesOldVM = regexp.MustCompile(`must\s+not\s+run|other\s+machine|still\s+exists\s+on|which\s+was\s+removed|has\s+2\s+VMs`)
 	// needsOldVM matches the refusal to go on without such a VM, which is a server that the quorum needs.
 	needsOldVM = regexp.MustCompile(`etcd\s+needs\s+VM`)
-	asksToWait = regexp.MustCompile(`run\s+the\s+command\s+again\s+later`)
+	asksToWait = regexp.MustCompile(`run\s+the\s+command\s+again\s+later|try\s+again\s+afterwards`)
 	setsHost   = regexp.MustCompile(`set guests\.(\S+)\.host to (pve\d)`)
 	setsK3s    = regexp.MustCompile(`set\s+k3s\.version\s+to\s+v1\.35\.(\d+)`)
 	setsVMID   = regexp.MustCompile(`set\s+guests\.(\S+)\.vmid\s+to\s+a\s+free`)
