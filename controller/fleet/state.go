@@ -333,10 +333,21 @@ func (f *Fleet) Desired(sp *spec.Spec, w State) assess.Desired {
 		Delete: w.Request.Delete, Prune: w.Request.Prune, Removed: w.Removed, Replaced: w.replaced, Answering: w.Request.Answering,
 		Inspection: w.Request.Inspection, TakeOver: w.Request.TakeOver, Maintenance: w.Maintenance, HostInMaintenance: w.ownSpec().HostInMaintenance(),
 		JobSalt: f.JobSalt(), Recovered: w.IsRecovered(), Unaccounted: w.unaccounted, Restored: w.Request.Restored,
-		Unconfirmed: w.Request.Unconfirmed, SkipsCleanup: w.Request.SkipsCleanup,
+		Unconfirmed: w.Request.Unconfirmed, SkipsCleanup: w.Request.SkipsCleanup, Unclaimed: w.findUnclaimed(),
 		Protected: w.protected, BackupHistories: w.backupHistories,
 		Claims: w.Claims, OpenRequests: w.ownSpec().GoalIDs(), Reserved: w.Request.Reserved,
 	}
+}
+
+// findUnclaimed returns assess.Desired.Unclaimed.
+func (w State) findUnclaimed() []string {
+	stale := map[string]bool{}
+	for name, rec := range w.Guests {
+		if rec.Stale {
+			stale[name] = true
+		}
+	}
+	return w.Specs.OwnerlessGuests(stale)
 }
 
 // HasOutage reports whether a request has stopped or cordoned any guest for a while.

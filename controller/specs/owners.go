@@ -137,6 +137,9 @@ func (sc Scope) GuestsOfOtherSpecs(sp *spec.Spec, sweeps bool) map[string]bool {
 
 // OwnerlessGuests returns those of the guests that no Spec owns, sorted.
 func (sc Scope) OwnerlessGuests(guests map[string]bool) []string {
+	if sc.Set == nil {
+		return nil
+	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(guests)), func(guest string) bool { return sc.ownerOf(guest) != nil })
 }
 

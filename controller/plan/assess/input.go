@@ -22,6 +22,8 @@ type Desired struct {
 	Guests     map[string]records.Guest // by name, including guests that left the Spec
 	// GuestsOfOtherSpecs are the guests that may belong to other Specs. No plan changes them, or their disks.
 	GuestsOfOtherSpecs map[string]bool
+	// Unclaimed are the guests with a stale record that no stored Spec owns. The Spec of such a guest may still be applied.
+	Unclaimed []string
 	// Unaccounted are the guests that may have existed, although the controller has no record of that, because it was recovered.
 	Unaccounted map[string]bool
 	// Restored are the guests whose VMs an earlier phase of this request has restored.

@@ -219,7 +219,8 @@ func (c *markCorrector) correctDroppedGuests(fleet *inventory.Fleet) {
 
 	for name, rec := range c.want.Guests {
 		vanished := rec.Stale && rec.UUID != "" && len(fleet.Unseen)+len(fleet.Ours[name]) == 0 && c.isVMGone(rec)
-		if vanished && isDropped(name) && rec.Lifecycle().VM != records.VMDeleted {
+		hasLeftSpec := isDropped(name) && !slices.Contains(c.want.Unclaimed, name)
+		if vanished && hasLeftSpec && rec.Lifecycle().VM != records.VMDeleted { // it was deleted after the backup
 			rec.Deleted = true
 			c.setRecord(rec)
 		}
