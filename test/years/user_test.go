@@ -116,6 +116,7 @@ func (w *world) apply(spec string) outcome {
 		for _, e := range w.entries {
 			if _, hasVM := w.findCurrentVM(e.name); e.spec == spec && !hasVM && e.mount != "" && w.oracle.IsBeyondRescue(e.name) {
 				line += " --destroy " + e.name
+				w.oracle.GiveUp(e.name)
 			}
 		}
 	})

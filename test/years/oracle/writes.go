@@ -58,6 +58,9 @@ func (o *Oracle) LoseDisk(disk *Write) {
 	o.Excuse(g.name, LostVM)
 }
 
+// GiveUp says that the user has asked for an empty VM in place of a guest that is beyond rescue. Such a guest is new.
+func (o *Oracle) GiveUp(name string) { o.guests[name].since = time.Now() }
+
 // MayGiveUp reports whether a guest has no data that a disk or an archive could bring back.
 func (o *Oracle) MayGiveUp(name string) bool {
 	g := o.guests[name]
