@@ -32,8 +32,8 @@ func blocksDestroy(open *homelabv1.Intent, id *homelabv1.Identity) bool {
 }
 
 // destroy removes the VM and verifies that its volumes are gone. It first checks that the VM is
-// ours, is stopped and no longer has its data disks. Unless the guest is deleted permanently, it
-// also checks that this host could recreate the guest now. It writes an intent first, so that an
+// ours, is stopped and no longer has its data disks. If this host is to recreate the guest, it
+// also checks that the host could do so now. It writes an intent first, so that an
 // interrupted destroy can be continued, or finished by a rollback.
 func (s *destruction) destroy(ctx context.Context, req *agentv1.RunRequest, e step.Emit) (*agentv1.StepResult, error) {
 	id := req.GetWant().GetIdentity()
@@ -147,8 +147,8 @@ func checkLoss(vm *homelabv1.VirtualMachine, listed *homelabv1.Loss, moved ...st
 	return nil
 }
 
-// checkReplaceable checks that the VM can be destroyed and, unless the guest is deleted
-// permanently, created again. The VM may still be running.
+// checkReplaceable checks that the VM can be destroyed and, if this host is to create the guest
+// again, that it can. The VM may still be running.
 func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.ObserveResponse, vm *homelabv1.VirtualMachine, req *agentv1.RunRequest) error {
 	if err := host.CheckReady(o); err != nil {
 		return err
@@ -156,7 +156,7 @@ func (s *destruction) checkReplaceable(o *homelabv1.Observation, seen *driverv1.
 	if err := checkVolumesUsable(o, vm); err != nil {
 		return err
 	}
-	if req.GetPurge() {
+	if req.GetPurge() || req.GetRecreatesElsewhere() {
 		return nil
 	}
 	return s.checkCreatable(o, seen, vm, req)

@@ -173,6 +173,7 @@ func (d *Dispatcher) fillGuestStep(ctx context.Context, s *homelabv1.Step, w fle
 		req.DataDisks = d.disks.dataDisks(guest, append(slotsOf(rec.DataDisks), s.GetSlots()...))
 		req.Named = d.run.isNamedForDestroy(guest)
 		req.Purge = op.Deletes() || d.run.Purges(guest)
+		req.RecreatesElsewhere = d.run.findNewHost(s) != ""
 		if err = d.images.fillNextGeneration(s, rec, req.GetWant()); err == nil && action.VariantOf(s).OnRetainedDisk() {
 			err = d.disks.fillRollbackDiskVM(s, req)
 		}

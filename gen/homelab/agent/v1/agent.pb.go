@@ -586,6 +586,8 @@ type RunRequest struct {
 	Named bool `protobuf:"varint,12,opt,name=named,proto3" json:"named,omitempty"`
 	// Whether the guest is deleted permanently, so that it is removed from backup jobs and the like; for destroy.
 	Purge bool `protobuf:"varint,13,opt,name=purge,proto3" json:"purge,omitempty"`
+	// Whether another host creates the guest again, so that this host needs nothing for the new VM; for destroy.
+	RecreatesElsewhere bool `protobuf:"varint,1183,opt,name=recreates_elsewhere,json=recreatesElsewhere,proto3" json:"recreates_elsewhere,omitempty"`
 	// How long the guest must stay healthy; for soak and update.
 	Soak *durationpb.Duration `protobuf:"bytes,14,opt,name=soak,proto3" json:"soak,omitempty"`
 	// Whether to stop the VM without a shutdown of the guest; for stop.
@@ -794,6 +796,13 @@ func (x *RunRequest) GetNamed() bool {
 func (x *RunRequest) GetPurge() bool {
 	if x != nil {
 		return x.Purge
+	}
+	return false
+}
+
+func (x *RunRequest) GetRecreatesElsewhere() bool {
+	if x != nil {
+		return x.RecreatesElsewhere
 	}
 	return false
 }
@@ -4474,7 +4483,7 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\x05R\x03key\x12)\n" +
 	"\x05value\x18\x02 \x01(\v2\x13.homelab.v1.K3sLookR\x05value:\x028\x01\"\x10\n" +
 	"\x0ePrepareRequest\"\x11\n" +
-	"\x0fPrepareResponse\"\xf7\x10\n" +
+	"\x0fPrepareResponse\"\xa9\x11\n" +
 	"\n" +
 	"RunRequest\x12'\n" +
 	"\x05fence\x18\x01 \x01(\v2\x11.homelab.v1.FenceR\x05fence\x12$\n" +
@@ -4494,7 +4503,8 @@ const file_homelab_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"data_disks\x18\v \x03(\v2\x10.homelab.v1.DiskR\tdataDisks\x12\x14\n" +
 	"\x05named\x18\f \x01(\bR\x05named\x12\x14\n" +
-	"\x05purge\x18\r \x01(\bR\x05purge\x12-\n" +
+	"\x05purge\x18\r \x01(\bR\x05purge\x120\n" +
+	"\x13recreates_elsewhere\x18\x9f\t \x01(\bR\x12recreatesElsewhere\x12-\n" +
 	"\x04soak\x18\x0e \x01(\v2\x19.google.protobuf.DurationR\x04soak\x12\x14\n" +
 	"\x05force\x18\x0f \x01(\bR\x05force\x12<\n" +
 	"\vimage_peers\x18\x10 \x03(\v2\x1b.homelab.agent.v1.ImagePeerR\n" +
