@@ -128,12 +128,19 @@ func (w *world) apply(spec string) outcome {
 	}
 
 	delete(w.awaitsApply, spec)
+	if spec == mainSpec {
+		w.later(callTime, func() { w.confirmRetention(retention) }) // Proxmox finishes a deletion that it has begun
+	}
+	return ended
+}
+
+// confirmRetention says that an apply has set a retention, unless the user has asked for another one since.
+func (w *world) confirmRetention(retention oracle.Retention) {
 	for _, e := range w.entries {
-		if e.spec == mainSpec && spec == mainSpec && retention == w.retention {
+		if e.spec == mainSpec && retention == w.retention {
 			w.oracle.ConfirmRetention(e.name)
 		}
 	}
-	return ended
 }
 
 // applyLine writes the file of a Spec, and returns the command that applies it. After lost records, any Spec may be new.
