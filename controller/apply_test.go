@@ -296,27 +296,30 @@ func TestUnreachableAgentFailsItsStepAndSkipsTheRest(t *testing.T) {
 	f.mustBeHealthy(4, 3)
 }
 
+// applyWithCtrlC applies a Spec, and stops the request when an agent begins a matching step. That step goes on only after the
+// controller has confirmed the stop.
+func applyWithCtrlC(t *testing.T, f *fakeFleet, c *testController, text []byte, matches func(*homelabv1.Step) bool) {
+	t.Helper()
+	const id = "interrupted"
+	f.stepHook = func(when, _ string, s *homelabv1.Step) {
+		if when != "before" || !matches(s) {
+			return
+		}
+		if _, err := c.client.StopGoal(t.Context(), &controllerv1.StopGoalRequest{GoalId: id}); err != nil {
+			t.Errorf("StopGoal: %v", err)
+		}
+	}
+
+	c.sendApply(t.Context(), &controllerv1.ApplyRequest{Spec: text, SpecName: "homelab.yaml", Yes: true, StopId: id})
+	c.reconciler.Wait()
+}
+
 func TestCtrlCLetsRunningStepsFinishAndBeginsNothingNew(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(3)...)
 	c := f.startController()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	goOn := make(chan struct{})
-	f.stepHook = func(when, _ string, s *homelabv1.Step) {
-		if when == "before" && s.GetId() == "start/pve1/k3s-1" {
-			cancel()
-			<-goOn
-		}
-	}
 
-	c.apply(ctx, fleettest.Spec(3), "", true)
-	// The next call on the same connection comes after the cancellation.
-	if _, err := c.client.Version(t.Context(), &controllerv1.VersionRequest{}); err != nil {
-		t.Fatal(err)
-	}
-	close(goOn)
-	c.reconciler.Wait()
+	applyWithCtrlC(t, f, c, fleettest.Spec(3), func(s *homelabv1.Step) bool { return s.GetId() == "start/pve1/k3s-1" })
 
 	runs, err := c.client.ListRuns(t.Context(), &controllerv1.ListRunsRequest{})
 	if err != nil {
@@ -393,19 +396,17 @@ func TestStepThatFailsAfterCtrlCIsNotTriedAgain(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, hostNames(1)...)
 	c := f.startController()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
+	isCreate := func(s *homelabv1.Step) bool { return s.GetAction() == homelabv1.Action_ACTION_CREATE }
 	tried := 0
 	f.fail = func(s *homelabv1.Step) error {
-		if s.GetAction() != homelabv1.Action_ACTION_CREATE {
+		if !isCreate(s) {
 			return nil
 		}
 		tried++
-		cancel()
 		return errdefs.Errorf(errdefs.ErrUnavailable, "the storage is busy")
 	}
-	c.apply(ctx, fleettest.Spec(1), "", true)
-	c.reconciler.Wait()
+
+	applyWithCtrlC(t, f, c, fleettest.Spec(1), isCreate)
 	f.mu.Lock()
 	if tried != 1 {
 		t.Errorf("tried %d times", tried)
