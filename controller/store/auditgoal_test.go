@@ -10,6 +10,8 @@ import (
 
 func TestInterruptedCallHasTheOutcomeOfItsResumedGoal(t *testing.T) {
 	s := openStore(t, t.TempDir())
+	defer s.Close()
+
 	for _, a := range []store.AuditEntry{
 		{Who: "admin@laptop", Result: store.ResultInterrupted},
 		{Who: "admin@laptop", Result: store.ResultInterrupted, Goal: "never resumed"},
